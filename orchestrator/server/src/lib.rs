@@ -57,9 +57,28 @@ pub use config::{
 };
 pub use node::store::StoreError;
 pub use node::{Node, StartError};
+pub use records::TargetError;
 pub use registry::seal::SealError;
 pub use registry::{RecordError, SecretsError};
 pub use status::ERROR_DOMAIN;
+
+/// Returns the features of a node with this configuration.
+fn features(config: &NodeConfig) -> node::Install {
+    let website = config.website.clone();
+    let own_server =
+        website.as_ref().and(config.web_server.as_ref()).map(|server| server.url.to_string());
+    let reports = records::ReportsConfig {
+        records: config.records.clone(),
+        prices: config.prices.clone(),
+        own_server,
+    };
+    Box::new(move |node, additions| {
+        records::install(&reports, node, additions)?;
+        rehearsal::install(node, additions);
+        website::install(website.as_deref(), node, additions);
+        Ok(())
+    })
+}
 
 /// Locks a mutex. No code of this crate panics while it holds a lock, so the data behind a poisoned
 /// one is intact.

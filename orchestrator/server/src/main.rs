@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use clap::Parser;
 use espalier_cluster::Fault;
-use espalier_orchestrator::{ClusterSettings, Node, NodeConfig, StartError};
+use espalier_orchestrator::{ClusterSettings, Node, NodeConfig, StartError, TargetError};
 use espalier_process::{Failure, LogArgs, OrFail as _, announce, run, shutdown};
 
 #[cfg(all(target_arch = "x86_64", target_os = "linux"))]
@@ -142,10 +142,10 @@ impl Advice {
                     .caused_by(error)
                     .next(listen_advice(*address, source.kind()))
             }
-            StartError::Records(_) => Failure::usage("the node did not start")
-                .caused_by(error)
+            StartError::Feature(cause) if cause.is::<TargetError>() => lasting()
                 .next("correct `[records]` in the configuration, or set `off = true` there"),
-            StartError::Store(_)
+            StartError::Feature(_)
+            | StartError::Store(_)
             | StartError::Temporary(_)
             | StartError::Cluster(_)
             | StartError::Secrets(_)

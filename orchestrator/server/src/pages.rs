@@ -7,11 +7,11 @@
 
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::io::{self, Read as _};
-use std::sync::{Arc, LazyLock, Mutex};
+use std::sync::{LazyLock, Mutex};
 
 use axum::Router;
 use axum::body::{Body, Bytes};
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post};
 use base64::Engine as _;
@@ -20,14 +20,12 @@ use espalier_process::accepts_gzip;
 use flate2::read::GzDecoder;
 use http::header::{
     ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG,
-    HOST, IF_NONE_MATCH, REFERRER_POLICY, VARY, X_CONTENT_TYPE_OPTIONS,
+    IF_NONE_MATCH, REFERRER_POLICY, VARY, X_CONTENT_TYPE_OPTIONS,
 };
-use http::request::Parts;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use sha2::{Digest as _, Sha384};
 
 use crate::lock;
-use crate::website::WebsiteHost;
 
 /// The script for any player, among the player page's files.
 const SCRIPT: &str = "assets/espalier.js";
@@ -57,41 +55,19 @@ type File = (&'static str, &'static [u8]);
 include!(concat!(env!("OUT_DIR"), "/pages.rs"));
 
 /// A set of embedded files, and the content security policy of its pages.
-struct Pages {
+pub(crate) struct Pages {
     policy: &'static str,
     files: &'static [File],
 }
 
-const DASHBOARD: Pages = Pages { policy: DASHBOARD_POLICY, files: DASHBOARD_FILES };
+/// The dashboard.
+pub(crate) const DASHBOARD: Pages = Pages { policy: DASHBOARD_POLICY, files: DASHBOARD_FILES };
 
-const PLAYER: Pages = Pages { policy: PLAYER_POLICY, files: PLAYER_FILES };
+/// The player page, and the other pages for viewers.
+pub(crate) const PLAYER: Pages = Pages { policy: PLAYER_POLICY, files: PLAYER_FILES };
 
-const EMBED: Pages = Pages { policy: EMBED_POLICY, files: PLAYER_FILES };
-
-/// Returns the routes of the pages that name streams.
-pub(crate) fn with_titles(website: &Arc<WebsiteHost>) -> Router {
-    let player = |pages: &'static Pages| {
-        get(move |host: State<Arc<WebsiteHost>>, Path(name): Path<String>| async move {
-            pages.written(
-                host.player_page(&pages.text("index.html"), name.trim_end_matches('/')).await,
-            )
-        })
-    };
-    Router::new()
-        .route("/", get(home))
-        .route("/embed/{*channel}", player(&EMBED))
-        .route("/watch/{*channel}", player(&PLAYER))
-        .with_state(Arc::clone(website))
-}
-
-/// Lists the streams under a website's name. Under any other name, this is the dashboard.
-async fn home(State(website): State<Arc<WebsiteHost>>, head: Parts) -> Response {
-    let host = head.uri.host().or_else(|| head.headers.get(HOST)?.to_str().ok()?.split(':').next());
-    match website.site().filter(|site| host.is_some_and(|it| it.eq_ignore_ascii_case(&site.name))) {
-        Some(site) => PLAYER.written(website.home_page(&PLAYER.text("home.html"), &site)),
-        None => DASHBOARD.page(&head.headers),
-    }
-}
+/// The player page in another site's frame.
+pub(crate) const EMBED: Pages = Pages { policy: EMBED_POLICY, files: PLAYER_FILES };
 
 /// Returns the routes of the dashboard, of the pages' assets, and of the script for any player.
 pub(crate) fn router() -> Router {
@@ -142,16 +118,19 @@ async fn count_bystander(Path(reason): Path<String>) -> StatusCode {
 }
 
 impl Pages {
-    fn page(&self, headers: &HeaderMap) -> Response {
+    /// Answers with the start page.
+    pub(crate) fn page(&self, headers: &HeaderMap) -> Response {
         self.asset("index.html", headers)
     }
 
-    fn text(&self, path: &str) -> String {
+    /// Returns the content of a file.
+    pub(crate) fn text(&self, path: &str) -> String {
         let file = self.files.iter().find(|it| it.0 == path).and_then(|it| plain(it.1).ok());
         String::from_utf8_lossy(&file.unwrap_or_default()).into_owned()
     }
 
-    fn written(&self, page: String) -> Response {
+    /// Answers with a page that was filled in.
+    pub(crate) fn written(&self, page: String) -> Response {
         self.secured(
             StatusCode::OK,
             content_type("html"),

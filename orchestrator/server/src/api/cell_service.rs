@@ -7,12 +7,15 @@ use espalier_proto::cluster::v1::cell_service_server::CellService;
 use tonic::{Request, Response, Status};
 
 use crate::channels::coordinator::answer_exchange;
-use crate::channels::directory::Directory;
-use crate::clock::unix_ms;
+use crate::channels::directory::{Channel, Directory};
+
+/// Takes what another node has observed of a channel that this node owns.
+pub(crate) type ObservationHook = fn(&Channel, wire::ObserveRequest);
 
 /// Implements the gRPC service `espalier.cluster.v1.CellService`.
 pub(crate) struct CellApi {
     pub(crate) directory: Arc<Directory>,
+    pub(crate) on_observations: Option<ObservationHook>,
 }
 
 #[tonic::async_trait]
@@ -22,7 +25,9 @@ impl CellService for CellApi {
         request: Request<wire::ObserveRequest>,
     ) -> Result<Response<wire::ObserveResponse>, Status> {
         let channel = self.directory.find(&request.get_ref().channel)?;
-        channel.attendance().merge(request.into_inner(), unix_ms());
+        if let Some(hook) = self.on_observations {
+            hook(&channel, request.into_inner());
+        }
         Ok(Response::new(wire::ObserveResponse {}))
     }
 

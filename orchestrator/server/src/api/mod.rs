@@ -32,7 +32,7 @@ pub(crate) mod topology_view;
 mod watch;
 
 pub(crate) use access_service::AccessApi;
-pub(crate) use cell_service::CellApi;
+pub(crate) use cell_service::{CellApi, ObservationHook};
 pub(crate) use channel_requests::invalid;
 pub(crate) use channel_service::ChannelApi;
 pub(crate) use cluster_service::ClusterApi;
@@ -54,3 +54,13 @@ pub(crate) const MAX_BACKUP_PART: usize = 16 << 20;
 /// The largest message from a peer, in bytes. The largest messages are `Open`s that name many
 /// children.
 pub(crate) const MAX_PEER_MESSAGE: usize = 512 * 1024;
+
+/// Prepares a gRPC server. Its requests may be compressed, and have at most this size afterwards.
+#[macro_export]
+macro_rules! grpc_service {
+    ($server:expr, $max_bytes:expr) => {
+        $server
+            .accept_compressed(::tonic::codec::CompressionEncoding::Gzip)
+            .max_decoding_message_size($max_bytes)
+    };
+}

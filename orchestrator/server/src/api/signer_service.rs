@@ -153,7 +153,7 @@ impl SignerService for Opaque<SignerApi> {
         let reader = self.admit(&request, &request.get_ref().channel)?;
         let channel = self.find(&request.get_ref().channel).await?;
         // The viewers of a rehearsal have no player that could download unread segments.
-        let needs_all = !request.get_ref().unread || channel.record.borrow().is_rehearsal();
+        let needs_all = !request.get_ref().unread || channel.record.borrow().is_generated();
         let of_all = needs_all.then(|| channel.demand.count(User::OfAll));
         let is_webkit = webkit::is_caller(&request);
         let statements = self.open_feed(request)?;

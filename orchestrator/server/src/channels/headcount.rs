@@ -20,8 +20,6 @@ pub(crate) struct Headcount {
     entries: usize,
     counted: usize,
     tidied: Option<Instant>,
-    /// When a page last found the stream on the air.
-    pub(crate) live_at: Option<Instant>,
 }
 
 impl Headcount {

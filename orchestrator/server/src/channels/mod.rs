@@ -3,6 +3,7 @@
 pub(crate) mod coordinator;
 pub(crate) mod directory;
 mod error;
+mod feature_state;
 mod headcount;
 mod observer;
 mod policy_check;
@@ -11,6 +12,7 @@ mod stream_url;
 mod streams;
 
 pub(crate) use error::ChannelError;
+pub(crate) use feature_state::FeatureState;
 pub(crate) use headcount::Headcount;
 pub(crate) use observer::{Condition, Observer};
 pub(crate) use policy_check::check_policy;

@@ -8,6 +8,7 @@ mod error;
 mod move_pace;
 mod remote_stream;
 mod round_trip;
+mod session_observer;
 mod session_sender;
 mod shard_gateway;
 mod signal_forwarder;
@@ -15,6 +16,7 @@ pub(crate) mod stream_wire;
 
 pub(crate) use error::SessionError;
 pub(crate) use move_pace::MovePace;
+pub(crate) use session_observer::SessionObserver;
 pub(crate) use session_sender::{Closing, SessionSender};
 pub(crate) use shard_gateway::{SessionGuard, ShardGateway};
 pub(crate) use signal_forwarder::{SignalForwarder, signal_in};

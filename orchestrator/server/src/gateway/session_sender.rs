@@ -16,11 +16,10 @@ use tokio::sync::mpsc;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::Status;
 
+use super::SessionObserver;
 use super::round_trip::RoundTrip;
-use crate::clock::unix_ms;
 use crate::gateway::SessionError;
 use crate::owner::cell::HandleError;
-use crate::records::PeerRecord;
 use crate::{lock, metrics};
 
 /// How a session ends.
@@ -51,14 +50,14 @@ struct Shared {
     how: OnceLock<Closing>,
     end: CancellationToken,
     round_trip: RoundTrip,
-    /// Set when the peer is admitted, if the node keeps records.
-    record: OnceLock<Box<Mutex<PeerRecord>>>,
+    /// Set when the peer is admitted.
+    observers: Mutex<Vec<Box<dyn SessionObserver>>>,
 }
 
 impl Shared {
-    fn record(&self, note: impl FnOnce(&mut PeerRecord, i64)) {
-        if let Some(record) = self.record.get() {
-            note(&mut lock(record), unix_ms());
+    fn notify(&self, mut call: impl FnMut(&mut dyn SessionObserver)) {
+        for observer in lock(&self.observers).iter_mut() {
+            call(observer.as_mut());
         }
     }
 }
@@ -141,14 +140,14 @@ impl SessionSender {
         });
     }
 
-    /// Lets a record see all messages that are sent from now on.
-    pub(crate) fn begin_record(&self, record: PeerRecord) {
-        self.shared.record.get_or_init(|| Box::new(Mutex::new(record)));
+    /// Lets observers see all messages that are sent from now on.
+    pub(crate) fn add_observers(&self, observers: Vec<Box<dyn SessionObserver>>) {
+        lock(&self.shared.observers).extend(observers);
     }
 
-    /// Passes the session's record and the time to `note`, if there is a record.
-    pub(crate) fn record(&self, note: impl FnOnce(&mut PeerRecord, i64)) {
-        self.shared.record(note);
+    /// Calls each observer of the session.
+    pub(crate) fn notify(&self, call: impl FnMut(&mut dyn SessionObserver)) {
+        self.shared.notify(call);
     }
 
     /// Returns the measurement of the peer's round trip.
@@ -208,7 +207,7 @@ impl Stream for Outgoing {
         message.map(|message| {
             let message = message?;
             self.shared.round_trip.sent(&message);
-            self.shared.record(|record, now| record.sent(&message, now));
+            self.shared.notify(|observer| observer.sent(&message));
             Some(Ok(*message))
         })
     }

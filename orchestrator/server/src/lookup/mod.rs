@@ -20,18 +20,30 @@ use tonic::Status;
 pub(crate) use self::on_demand::OnDemand;
 use crate::access::{Access, ClientAddress, bearer, is_guest};
 use crate::channels::StreamUrl;
+use crate::channels::coordinator::is_origin_full;
 use crate::channels::directory::{Channel, Directory};
 use crate::credentials::AccessError;
 use crate::privacy::token_cookie;
 use crate::status::refusal;
-use crate::website::WebsiteHost;
+
+/// What a feature knows about the streams that this machine serves itself.
+pub(crate) trait StreamHost: Send + Sync + 'static {
+    /// Returns the URL of the stream with this name, if its channel is created on demand.
+    fn source(&self, name: &str) -> Option<String>;
+
+    /// Returns the host that takes the stream by RTMP.
+    fn ingest_host(&self, name: &str) -> Option<String>;
+
+    /// Whether this machine's uplink has no room for newcomers.
+    fn is_uplink_full(&self) -> bool;
+}
 
 /// Implements the route.
 pub(crate) struct StreamLookup {
     pub(crate) directory: Arc<Directory>,
     pub(crate) access: Arc<Access>,
     pub(crate) on_demand: OnDemand,
-    pub(crate) website: Arc<WebsiteHost>,
+    pub(crate) host: Option<Arc<dyn StreamHost>>,
     pub(crate) stun: StunServers,
     /// Whether a web server at this host wants to see tokens.
     pub(crate) sets_cookies: bool,
@@ -75,7 +87,7 @@ impl StreamLookup {
         let claims = self.access.viewer(headers, address, name, false)?;
         let config = &self.on_demand.config;
         let unknown = is_guest(headers) && self.directory.find(name).is_err();
-        if let Some(source) = self.website.on_demand_source(name).filter(|_| unknown) {
+        if let Some(source) = self.on_demand_source(name).filter(|_| unknown) {
             if self.on_demand.privacy.is_private(&source).await {
                 return Err(AccessError::NotPublic.into());
             }
@@ -139,13 +151,18 @@ impl StreamLookup {
         )])
     }
 
+    fn on_demand_source(&self, name: &str) -> Option<String> {
+        let hosted = self.host.as_ref().and_then(|host| host.source(name));
+        hosted.or_else(|| self.on_demand.config.patterns.first()?.address(name))
+    }
+
     fn ingest(&self, name: &str) -> Option<String> {
-        let site = self.website.site()?;
-        site.stream(name)?.origin.is_none().then(|| site.ingest_host().to_owned())
+        self.host.as_ref()?.ingest_host(name)
     }
 
     async fn found(&self, channel: &Channel) -> Found<'_> {
-        let origin_full = self.website.is_full(channel).await;
+        let is_uplink_full = self.host.as_ref().is_some_and(|host| host.is_uplink_full());
+        let origin_full = is_uplink_full || is_origin_full(channel).await;
         let record = channel.record.borrow();
         Found {
             channel: Some(channel.id.to_string()),

@@ -15,8 +15,6 @@ const LAGGARDS: &str = "espalier_orchestrator_laggards_dropped_total";
 const EVENTS_DROPPED: &str = "espalier_orchestrator_events_dropped_total";
 const ENGINES: &str = "espalier_orchestrator_engines_replaced_total";
 const REFUSED: &str = "espalier_orchestrator_calls_refused_total";
-const MEASUREMENTS_DROPPED: &str = "espalier_orchestrator_measurements_dropped_total";
-const RECORDS_FAILING: &str = "espalier_orchestrator_records_failing";
 const BYSTANDERS: &str = "espalier_orchestrator_bystanders_total";
 
 /// Installs the process's metrics recorder on the first call, and returns the handle that renders
@@ -38,7 +36,7 @@ pub(crate) fn install() -> PrometheusHandle {
 fn describe() {
     // Autoscalers and alerts need a value before anything has happened.
     gauge!(SESSIONS).increment(0.0);
-    for name in [SESSIONS_OPENED, LAGGARDS, EVENTS_DROPPED, ENGINES, MEASUREMENTS_DROPPED] {
+    for name in [SESSIONS_OPENED, LAGGARDS, EVENTS_DROPPED, ENGINES] {
         counter!(name).increment(0);
     }
     describe_gauge!(SESSIONS, "Open peer sessions");
@@ -46,8 +44,6 @@ fn describe() {
     describe_counter!(LAGGARDS, "Sessions dropped because the peer did not read");
     describe_counter!(EVENTS_DROPPED, "Events dropped because each caused a panic in two engines");
     describe_counter!(BYSTANDERS, "Pages that played without the tree, by reason");
-    describe_counter!(MEASUREMENTS_DROPPED, "Measurements discarded as implausible or late");
-    describe_gauge!(RECORDS_FAILING, "1 while the records of viewers cannot be stored");
     describe_counter!(ENGINES, "Channel engines replaced after a panic");
     describe_counter!(REFUSED, "Calls refused before they reached a service, by reason");
     describe_counter!(limits::REACHED, "How often clients have reached a limit, by its name");
@@ -88,12 +84,4 @@ pub(crate) fn bystander(reason: &'static str) {
 
 pub(crate) fn call_refused(reason: &'static str) {
     counter!(REFUSED, "reason" => reason).increment(1);
-}
-
-pub(crate) fn measurement_dropped() {
-    counter!(MEASUREMENTS_DROPPED).increment(1);
-}
-
-pub(crate) fn records_failing(is_failing: bool) {
-    gauge!(RECORDS_FAILING).set(u8::from(is_failing));
 }

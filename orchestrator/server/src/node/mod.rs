@@ -1,10 +1,12 @@
 //! A running node. `start` starts its parts in order; this module ends them in order.
 
+mod additions;
 mod admin;
 mod deferred_routes;
 pub(crate) mod listeners;
 pub(crate) mod peer_drain;
 pub(crate) mod readiness;
+mod routes;
 mod self_check;
 mod snapshot;
 mod start;
@@ -26,12 +28,12 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::server::TcpIncoming;
 
+pub(crate) use self::additions::{Additions, Install, NodeParts, StopHook};
 use crate::channels::directory::Directory;
 use crate::config::NodeConfig;
 use crate::node::readiness::Readiness;
 use crate::node::store::{DataDir, StoreError};
 use crate::owner::ownership::Ownership;
-use crate::records::Records;
 use crate::registry::SecretsError;
 
 /// How long peers get to reconnect when the node stops and there is no other node.
@@ -47,7 +49,7 @@ pub struct Node {
     admin_token: Option<String>,
     directory: Arc<Directory>,
     cluster: Cluster,
-    records: Option<Arc<Records>>,
+    on_stop: Vec<StopHook>,
     readiness: Readiness,
     stopping: CancellationToken,
     servers: Vec<JoinHandle<()>>,
@@ -80,9 +82,9 @@ pub enum StartError {
     /// The secrets that the nodes share cannot be used.
     #[error("the secrets that the nodes share cannot be used")]
     Secrets(#[from] SecretsError),
-    /// The target of the records cannot be used.
-    #[error("the target of the records cannot be used")]
-    Records(#[source] espalier_records::StoreError),
+    /// A feature cannot be added.
+    #[error(transparent)]
+    Feature(Box<dyn std::error::Error + Send + Sync>),
     /// The address is in use, or does not belong to this machine.
     #[error("cannot listen on {address}")]
     Listen {
@@ -122,7 +124,8 @@ impl Node {
     /// Returns an error when the data directory, an address, a certificate or the node's part in
     /// the cluster cannot be used.
     pub fn start(config: NodeConfig) -> BoxFuture<'static, Result<Self, StartError>> {
-        start::start(config, None).boxed()
+        let install = crate::features(&config);
+        start::start(config, install, None).boxed()
     }
 
     #[cfg(test)]
@@ -130,7 +133,7 @@ impl Node {
         config: NodeConfig,
         ownership: TestOwnership,
     ) -> Result<Self, StartError> {
-        start::start(config, Some(ownership)).await
+        start::start(config, Box::new(|_, _| Ok(())), Some(ownership)).await
     }
 
     /// Returns the address at which peers and the API are served.
@@ -207,8 +210,8 @@ impl Node {
                 abort.abort();
             }
         }
-        if let Some(records) = &self.records {
-            records.close().await;
+        for hook in self.on_stop {
+            hook().await;
         }
         self.cluster.shutdown().await;
     }

@@ -13,7 +13,6 @@ use espalier_cluster::{
     Certificates, Cluster, ClusterConfig, ClusterHandle, DEFAULT_SHARDS, Formation, Listener,
     Waiting,
 };
-use espalier_records::Target;
 use espalier_signer::OriginClient;
 use espalier_token::ClusterKey;
 use futures::future::OptionFuture;
@@ -26,15 +25,15 @@ use tokio_util::sync::CancellationToken;
 use super::admin::{self, Admin};
 use super::deferred_routes::DeferredRoutes;
 use super::listeners::{
-    ListenerRoutes, ServiceContext, public_certificates, routes, serve, serve_http, serve_nodes,
-    untrusted_connections,
+    public_certificates, serve, serve_http, serve_nodes, untrusted_connections,
 };
 use super::peer_drain::PeerDrain;
 use super::readiness::Readiness;
+use super::routes::routes;
 use super::self_check::SelfCheck;
 use super::store::{DataDir, on_disk};
 use super::stun::StunPorts;
-use super::{Node, StartError, TestOwnership};
+use super::{Additions, Install, Node, NodeParts, StartError, TestOwnership};
 use crate::access::keys::{Keys, SharedKeys};
 use crate::access::{Access, CallerSigner, Guests, RequestRates};
 use crate::channels::Streams;
@@ -44,8 +43,7 @@ use crate::credentials::{ApiToken, Grant, TokenOrigin};
 use crate::metrics;
 use crate::owner::cell::Arbiters;
 use crate::owner::ownership::{Clustered, Ownership};
-use crate::privacy::own_pass;
-use crate::records::{Records, expire_records, watch_experiments};
+use crate::privacy::{Privacy, own_pass};
 use crate::registry::{NodeSecrets, Registry};
 use crate::sessions::Locator;
 use crate::webhooks::deliver_all;
@@ -56,6 +54,7 @@ const SETTLE: Duration = Duration::from_secs(10);
 /// Starts a node. With `test`, the ownership comes from there instead of the node's own groups.
 pub(super) async fn start(
     config: NodeConfig,
+    install: Install,
     test: Option<TestOwnership>,
 ) -> Result<Node, StartError> {
     let (path, temporary) = data_path(&config)?;
@@ -93,21 +92,21 @@ pub(super) async fn start(
     let delivering = deliver_all(place.clone(), registry, client);
     tokio::spawn(stopping.clone().run_until_cancelled_owned(delivering));
 
-    let target = config.records.target.clone().unwrap_or(Target::Folder(path.join("records")));
-    let records = (!config.records.is_off)
-        .then(|| Records::open(&target, &config, &secrets.ticket_key, &directory, &place));
-    let records = records.transpose().map_err(StartError::Records)?;
-    let expiring = expire_records(config.records.clone(), target, place.clone(), records.clone());
-    tokio::spawn(stopping.clone().run_until_cancelled_owned(expiring));
-    let shared = ServiceContext {
-        records: records.clone(),
+    let node = NodeParts {
+        config: &config,
+        data_dir: &path,
         cluster: &place,
         directory: &directory,
-        readiness: &listening.readiness,
+        access: &access(&config, &key, (&secrets, keys), &directory, &place),
+        locator: &Arc::new(Locator::new(config.locality.clone(), secrets.ticket_key)),
+        privacy: &Arc::new(Privacy::new(&directory)),
         stopping: &stopping,
-        stun: stun.as_ref().map(StunPorts::advertised).unwrap_or_default(),
     };
-    let served = services(&config, &key, (&secrets, keys), &shared)?;
+    let mut additions = Additions::default();
+    install(&node, &mut additions).map_err(StartError::Feature)?;
+    let on_stop = core::mem::take(&mut additions.on_stop);
+    let own_stun = stun.as_ref().map(StunPorts::advertised).unwrap_or_default();
+    let served = routes(&node, additions, &listening.readiness, own_stun)?;
     for_nodes.serve(served.nodes.clone());
     listening.public.serve(served.public);
     let servers = &mut listening.servers;
@@ -128,7 +127,7 @@ pub(super) async fn start(
         admin_token,
         directory,
         cluster,
-        records,
+        on_stop,
         readiness: listening.readiness,
         stopping,
         servers: listening.servers,
@@ -308,31 +307,23 @@ async fn wait_for_owners(
     Ok(())
 }
 
-/// Creates the services of all listeners, and starts the tasks of the records.
-fn services(
+fn access(
     config: &NodeConfig,
     key: &ClusterKey,
     (secrets, keys): (&NodeSecrets, SharedKeys),
-    shared: &ServiceContext<'_>,
-) -> Result<ListenerRoutes, StartError> {
-    let registry = shared.directory.registry();
-    let access = Arc::new(Access {
-        registry: Arc::clone(registry),
+    directory: &Directory,
+    cluster: &ClusterHandle,
+) -> Arc<Access> {
+    Arc::new(Access {
+        registry: Arc::clone(directory.registry()),
         rates: RequestRates::default(),
         key: secrets.ticket_key,
         guests: Guests::new(secrets.ticket_key, &config.limits),
         open_calls: Default::default(),
         keys,
         signer: Arc::new(CallerSigner::new(&key.seal)),
-        cluster: shared.cluster.clone(),
-    });
-    if let Some(records) = &shared.records {
-        let watching = watch_experiments(Arc::clone(records), Arc::clone(&access));
-        let both = futures::future::join(Arc::clone(records).run(), watching);
-        tokio::spawn(shared.stopping.clone().run_until_cancelled_owned(both));
-    }
-    let locator = Locator::new(config.locality.clone(), secrets.ticket_key);
-    routes(config, &access, Arc::new(locator), shared)
+        cluster: cluster.clone(),
+    })
 }
 
 /// Returns the configuration of the node's part in the cluster. A node without a cluster section

@@ -2,7 +2,7 @@
 //! at `POST /cmcd/{channel}`.
 
 use core::time::Duration;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use axum::Router;
 use axum::body::to_bytes;
@@ -14,21 +14,22 @@ use espalier_proto::convert::Faults;
 use espalier_proto::v1::measurement_service_server::MeasurementService;
 use espalier_proto::v1::{self, DeviceClass};
 use espalier_records::cmcd::CmcdError;
-use espalier_records::{Note, Viewer};
+use espalier_records::{GuestSeats, Note, Viewer};
 use http::header::{AUTHORIZATION, USER_AGENT};
 use http::{Extensions, HeaderMap, StatusCode};
 use tonic::{Request, Response, Status};
 
 use super::error::ReportError;
-use super::{Records, bounds};
+use super::viewers::located_viewer;
+use super::{Records, bounds, metrics};
 use crate::access::{Access, ClientAddress, is_guest};
 use crate::api::MAX_REQUEST;
 use crate::channels::ChannelError;
 use crate::channels::directory::{Channel, Directory, User};
 use crate::clock::unix_ms;
+use crate::lock;
 use crate::sessions::Locator;
 use crate::status::refusal;
-use crate::{lock, metrics};
 
 const MAX_MEASUREMENTS: usize = 64;
 
@@ -81,7 +82,7 @@ impl MeasurementApi {
         let channel = self.directory.find_anywhere(&id).await?.ok_or_else(not_found)?;
         let record = channel.record.borrow();
         record.admit(&claims, peer)?;
-        if record.is_rehearsal() {
+        if record.is_generated() {
             return Err(Status::failed_precondition("a rehearsal has no records"));
         }
         if let Some(connection) = extensions.get::<ConnectionInfo>()
@@ -90,8 +91,13 @@ impl MeasurementApi {
             connection.trust();
         }
         let address = ClientAddress::of(extensions).0;
-        let viewer =
-            self.locator.viewer(address, local_ipv4, &record, &self.access.registry.accounts());
+        let viewer = located_viewer(
+            &self.locator,
+            address,
+            local_ipv4,
+            &record,
+            &self.access.registry.accounts(),
+        );
         Ok((Arc::clone(&channel), Viewer { bounds: Some(bounds(&channel.signer)), ..viewer }))
     }
 }
@@ -129,7 +135,7 @@ impl MeasurementService for MeasurementApi {
                 }
                 let experiment = record.experiment.as_ref().filter(|experiment| {
                     guest.is_none_or(|it| {
-                        let mut seats = lock(&channel.guest_seats);
+                        let mut seats = lock(channel.features.get::<Mutex<GuestSeats>>());
                         seats.admit(experiment, it.network(), peer.0, measured, now)
                     })
                 });

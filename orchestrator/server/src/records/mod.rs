@@ -1,5 +1,6 @@
-//! The node's records: it passes measurements to the recorder, writes them regularly, and reads the
-//! files of all nodes for reports. `espalier-records` has the files and the arithmetic.
+//! Reports: records what viewers watch, and answers questions from the records of all nodes.
+//!
+//! `espalier-records` has the files and the arithmetic.
 
 mod alarm;
 mod cmcd;
@@ -9,216 +10,99 @@ mod file_service;
 mod files;
 mod handover;
 mod measurement_service;
+mod metrics;
+mod node_records;
 mod peer_record;
 mod report_service;
+mod viewers;
 
-use core::time::Duration;
-use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use espalier_cluster::{ClusterHandle, is_gateway};
-use espalier_records::cmcd::CmcdSessions;
-use espalier_records::{Bounds, Note, Recorder, Store, StoreError, Target, Term, Viewer};
+use espalier_proto::v1::measurement_service_server::MeasurementServiceServer;
+use espalier_proto::v1::report_service_server::ReportServiceServer;
+use espalier_records::{StoreError, Target};
 use espalier_settings::Prices;
-use espalier_settings::times::{HOUR, MINUTE};
-use espalier_signer::{SignerHandle, is_same_origin};
 
-use crate::clock::unix_ms;
+use self::file_service::FileService;
+use self::measurement_service::MeasurementApi;
+use self::node_records::{Records, bounds};
+use self::report_service::ReportApi;
+use self::viewers::RecordHooks;
+use crate::api::MAX_REQUEST;
+use crate::config::RecordsConfig;
+use crate::grpc_service;
+use crate::node::{Additions, NodeParts};
 
-pub(crate) use self::alarm::watch_experiments;
-pub(crate) use self::expiry::expire_records;
-pub(crate) use self::file_service::FileService;
-pub(crate) use self::measurement_service::MeasurementApi;
-pub(crate) use self::peer_record::PeerRecord;
-pub(crate) use self::report_service::ReportApi;
-use crate::channels::directory::Directory;
-use crate::config::geo::GeoDatabase;
-use crate::{NodeConfig, error_chain, lock, metrics, secret};
-
-/// The interval at which rows are written, in milliseconds.
-const FLUSH: i64 = 15_000;
-/// Rows are written this long after each full minute, when peers have reported the minute's end.
-const FLUSH_AFTER: i64 = 2000;
-/// How long a flush may delay a report or the node's end.
-const FLUSH_WITHIN: Duration = Duration::from_secs(3);
-
-/// The records of this node, and its way to those of the others.
-pub(crate) struct Records {
-    pub(crate) recorder: Arc<Recorder>,
-    cmcd: Mutex<CmcdSessions>,
-    /// Held while old files are merged or deleted. A merge could write expired rows again.
-    tidying: tokio::sync::Mutex<()>,
-    /// Notified when a report finds hours without totals, such as copies from another disk.
-    untidy: tokio::sync::Notify,
+/// The settings of the reports.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ReportsConfig {
+    /// Where the node keeps its records of viewers.
+    pub records: RecordsConfig,
     /// The prices of channels that have none of their own.
-    prices: Option<Prices>,
-    directory: Arc<Directory>,
-    cluster: ClusterHandle,
-    /// Has the names of the providers.
-    pub(crate) systems: Option<Arc<GeoDatabase>>,
-    has_folder: bool,
+    pub prices: Option<Prices>,
     /// The URL of a web server on this machine. What the signer reads from it is no traffic.
-    own_server: Option<String>,
+    pub own_server: Option<String>,
 }
 
-/// Returns what the viewers of a signer's stream can measure.
-pub(crate) fn bounds(signer: &SignerHandle) -> Bounds {
-    let declared = signer.master().into_iter().flat_map(|it| it.tracks).map(|it| it.bandwidth_bps);
-    let measured = signer.status().tracks.into_iter().map(|it| it.rate_bps);
-    Bounds::new(declared.max().unwrap_or(0), measured.max().unwrap_or(0))
+/// The target of the records cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[error("the target of the records cannot be used")]
+pub struct TargetError(#[from] StoreError);
+
+/// Adds the reports to a node.
+///
+/// # Errors
+/// If the folder for the records cannot be created, or an option of their bucket is wrong.
+pub(crate) fn install(
+    config: &ReportsConfig,
+    node: &NodeParts<'_>,
+    additions: &mut Additions,
+) -> Result<(), TargetError> {
+    metrics::describe();
+    let default_target = || Target::Folder(node.data_dir.join("records"));
+    let target = config.records.target.clone().unwrap_or_else(default_target);
+    let records =
+        (!config.records.is_off).then(|| Records::open(&target, config, node)).transpose()?;
+    node.spawn(expiry::expire_records(
+        config.records.clone(),
+        target,
+        node.cluster.clone(),
+        records.clone(),
+    ));
+    add_services(records.as_ref(), node, additions);
+    if let Some(records) = records {
+        record(records, node, additions);
+    }
+    Ok(())
 }
 
-impl Records {
-    /// Opens the node's store.
-    pub(crate) fn open(
-        target: &Target,
-        config: &NodeConfig,
-        key: &[u8; 32],
-        directory: &Arc<Directory>,
-        cluster: &ClusterHandle,
-    ) -> Result<Arc<Self>, StoreError> {
-        let store = Store::open(target)?;
-        let spool = config.records.target.as_ref().and(config.data_dir.as_ref());
-        let spool =
-            spool.map(|it| Store::open(&Target::Folder(it.join("records-unsent")))).transpose()?;
-        let run = u32::from_le_bytes(secret::random());
-        Ok(Arc::new(Self {
-            recorder: Arc::new(
-                Recorder::new(store, directory.ownership().this().0, run, key).with_spool(spool),
-            ),
-            cmcd: Mutex::default(),
-            tidying: tokio::sync::Mutex::default(),
-            untidy: tokio::sync::Notify::new(),
-            prices: config.prices.clone(),
-            directory: Arc::clone(directory),
-            cluster: cluster.clone(),
-            systems: config.locality.systems.clone(),
-            own_server: config
-                .website
-                .as_ref()
-                .and(config.web_server.as_ref())
-                .map(|it| it.url.to_string()),
-            has_folder: matches!(target, Target::Folder(_)),
-        }))
-    }
-
-    /// Writes the rows regularly, and merges them at the start and once an hour. Never returns.
-    pub(crate) async fn run(self: Arc<Self>) {
-        tokio::join!(self.keep_writing(), self.keep_tidy());
-    }
-
-    async fn keep_writing(&self) {
-        loop {
-            lock(&self.cmcd).expire(&self.recorder, unix_ms(), false);
-            self.write().await;
-            sleep_until_next(FLUSH, FLUSH_AFTER).await;
-        }
-    }
-
-    async fn keep_tidy(&self) {
-        loop {
-            let turn = self.tidying.lock().await;
-            let nodes: Vec<_> =
-                self.cluster.meta().read(|_, state| state.nodes().keys().map(|it| it.0).collect());
-            let has_left = |node| !nodes.contains(&node);
-            if let Err(error) = self.recorder.tidy_for(unix_ms(), has_left).await {
-                tracing::warn!(error = error_chain(&error), "old records cannot be merged");
-            }
-            self.hand_over(false).await;
-            drop(turn);
-            tokio::select! {
-                () = sleep_until_next(HOUR, MINUTE) => {}
-                () = self.untidy.notified() => {}
-            }
-        }
-    }
-
-    /// Writes the rows that wait, and tells others if that fails.
-    async fn write(&self) -> bool {
-        self.note_terms();
-        let accounts = self.directory.registry().accounts();
-        for channel in self.directory.all() {
-            let is_local =
-                |server: &String| is_same_origin(server, &channel.record.borrow().origin_uri);
-            if let bytes @ 1.. = channel.signer_bytes.swap(0, Ordering::Relaxed)
-                && !channel.record.borrow().is_rehearsal()
-                && !self.own_server.as_ref().is_some_and(is_local)
-            {
-                let owner = accounts.owner_id(channel.id.as_str());
-                let signer = Viewer { channel: channel.id.to_string(), owner, ..Viewer::default() };
-                self.recorder.note(&signer, Note::SignerBytes, bytes, unix_ms());
-            }
-        }
-        let error = self.recorder.flush(unix_ms()).await.err().map(|it| error_chain(&it));
-        metrics::records_failing(error.is_some());
-        if error.is_some() == self.cluster.status().records_problem.is_empty() {
-            match &error {
-                Some(error) => {
-                    tracing::warn!(error, "records cannot be written; they wait at this node")
-                }
-                None => tracing::info!("records are written again"),
-            }
-            self.cluster.publish_records_problem(
-                error.iter().flat_map(|it| it.chars()).take(500).collect(),
-            );
-        }
-        error.is_none()
-    }
-
-    /// Writes the rows that wait. Returns whether that was done in time.
-    async fn flush(&self) -> bool {
-        tokio::time::timeout(FLUSH_WITHIN, self.write()).await.unwrap_or(false)
-    }
-
-    /// Writes what is left when the node stops.
-    pub(crate) async fn close(&self) {
-        lock(&self.cmcd).expire(&self.recorder, unix_ms(), true);
-        if !self.flush().await {
-            tracing::warn!(
-                "the last records could not be written; those in `records-unsent` follow at the next start"
-            );
-        }
-        self.hand_over(true).await;
-    }
-
-    /// Records the prices, nodes and customers that have changed.
-    pub(crate) fn note_terms(&self) {
-        let terms = if self.cluster.is_gateway() {
-            vec![Term::gateway(self.cluster.identity().node)]
-        } else {
-            self.terms()
-        };
-        self.recorder.terms(terms, unix_ms());
-    }
-
-    fn terms(&self) -> Vec<Term> {
-        let accounts = self.directory.registry().accounts();
-        let nodes = self.cluster.meta().read(|_, state| {
-            let gateways: Vec<_> =
-                state.nodes().iter().filter(|it| is_gateway(it.1)).map(|it| it.0.0).collect();
-            Term::nodes(state.nodes().len() - gateways.len(), &gateways)
-        });
-        let mut terms = vec![nodes, Term::prices("", 0, self.prices.as_ref())];
-        terms.extend(
-            accounts
-                .stored
-                .customers
-                .iter()
-                .filter_map(|it| Some(Term::customer(it.created_ms?, &it.name))),
-        );
-        for channel in self.directory.all() {
-            let (name, record) = (channel.id.as_str(), channel.record.borrow());
-            // Terms stay for ever, and any visitor can cause a channel on demand.
-            if record.prices.is_some() || !record.is_on_demand() {
-                terms.push(Term::prices(name, accounts.owner_id(name), record.prices.as_ref()));
-            }
-        }
-        terms
-    }
+/// The services also answer on a node that keeps no records.
+fn add_services(records: Option<&Arc<Records>>, node: &NodeParts<'_>, additions: &mut Additions) {
+    let reports = ReportApi { directory: Arc::clone(node.directory), records: records.cloned() };
+    let reports = grpc_service!(ReportServiceServer::new(reports), MAX_REQUEST);
+    let measurements = MeasurementApi {
+        directory: Arc::clone(node.directory),
+        access: Arc::clone(node.access),
+        locator: Arc::clone(node.locator),
+        records: records.cloned(),
+    };
+    additions.viewer_routes.push(measurements.clone().cmcd_route());
+    let measurements = grpc_service!(MeasurementServiceServer::new(measurements), MAX_REQUEST);
+    additions.public_services.add_service(reports.clone()).add_service(measurements);
+    additions
+        .node_services
+        .add_service(reports)
+        .add_service(FileService(records.cloned()).server());
 }
 
-/// Waits until the clock is next at `offset` after a multiple of `interval`.
-async fn sleep_until_next(interval: i64, offset: i64) {
-    let left = interval - (unix_ms() - offset).rem_euclid(interval);
-    tokio::time::sleep(Duration::from_millis(left.unsigned_abs())).await;
+/// Records the node's sessions until it stops.
+fn record(records: Arc<Records>, node: &NodeParts<'_>, additions: &mut Additions) {
+    additions.session_hooks.push(Arc::new(RecordHooks {
+        recorder: Arc::clone(&records.recorder),
+        access: Arc::clone(node.access),
+        locator: Arc::clone(node.locator),
+    }));
+    node.spawn(Arc::clone(&records).run());
+    node.spawn(alarm::watch_experiments(Arc::clone(&records), Arc::clone(node.access)));
+    additions.on_stop.push(Box::new(move || Box::pin(async move { records.close().await })));
 }

@@ -14,6 +14,9 @@ use espalier_records::{ParentChange, Recorder, Source, Viewer};
 use espalier_settings::times::{HOUR, MINUTE};
 use espalier_signer::SignerHandle;
 
+use crate::clock::unix_ms;
+use crate::gateway::SessionObserver;
+
 /// The record of one session.
 pub(crate) struct PeerRecord {
     recorder: Arc<Recorder>,
@@ -88,54 +91,6 @@ impl PeerRecord {
         }
     }
 
-    /// Notes a message that is sent to the peer.
-    pub(crate) fn sent(&mut self, message: &v1::NodeMessage, now: i64) {
-        if let Some(node_message::Kind::Welcome(_)) = &message.kind {
-            self.is_open = true;
-            self.repeat_sources(now);
-        } else if let Some(node_message::Kind::Assignment(assignment)) = &message.kind {
-            let source = |it: &v1::TrackAssignment| {
-                ((it.track.clone(), it.stripe), source_of(it.source.as_ref()))
-            };
-            self.change_sources(assignment.tracks.iter().map(source).collect(), now);
-        }
-    }
-
-    /// Notes the peer's report. The first one of a minute ends the row of the previous one.
-    pub(crate) fn report(&mut self, report: &v1::Report, now: i64) {
-        if now / HOUR > self.repeated / HOUR {
-            self.repeat_sources(now - now % HOUR);
-        }
-        let Some(minute) = &mut self.minute else {
-            return;
-        };
-        let (first, since) = *minute.first.get_or_insert((*report, now));
-        let last = minute.measured.after.unwrap_or_default();
-        minute.measured.after = Some(totals(report, &first, last, now.abs_diff(since)));
-        minute.measured.latency_ms = report.latency_ms;
-        minute.measured.download_bps = report.download_bps;
-        minute.measured.upload_bps = report.upload_bps;
-        minute.heard = now;
-        self.viewer.client = report.client();
-        if now / MINUTE > minute.written / MINUTE {
-            self.write(false);
-        }
-    }
-
-    /// Names the site in which the peer has been all along.
-    pub(crate) fn set_site(&mut self, site: String) {
-        self.viewer.site = site;
-    }
-
-    /// Records the end of the session.
-    pub(crate) fn end(&mut self, now: i64) {
-        if self.is_open {
-            self.write(true);
-            self.change_sources(BTreeMap::new(), now);
-        }
-        self.is_open = false;
-    }
-
     fn write(&mut self, last: bool) {
         let Some(Minute { measured, written, heard, .. }) = &mut self.minute else {
             return;
@@ -146,7 +101,7 @@ impl PeerRecord {
         measured.last = last;
         self.viewer.bounds = Some(super::bounds(&self.signer));
         if !self.recorder.measured(&self.viewer, measured, *heard, None) {
-            crate::metrics::measurement_dropped();
+            super::metrics::measurement_dropped();
         }
         (measured.before, *written) = (measured.after, *heard);
     }
@@ -173,6 +128,55 @@ impl PeerRecord {
         let change =
             ParentChange { connected: self.connected, track, stripe: *stripe, source, changed };
         self.recorder.parent(&self.viewer, change, time);
+    }
+}
+
+impl SessionObserver for PeerRecord {
+    fn sent(&mut self, message: &v1::NodeMessage) {
+        let now = unix_ms();
+        if let Some(node_message::Kind::Welcome(_)) = &message.kind {
+            self.is_open = true;
+            self.repeat_sources(now);
+        } else if let Some(node_message::Kind::Assignment(assignment)) = &message.kind {
+            let source = |it: &v1::TrackAssignment| {
+                ((it.track.clone(), it.stripe), source_of(it.source.as_ref()))
+            };
+            self.change_sources(assignment.tracks.iter().map(source).collect(), now);
+        }
+    }
+
+    /// The first report of a minute ends the row of the previous one.
+    fn reported(&mut self, report: &v1::Report) {
+        let now = unix_ms();
+        if now / HOUR > self.repeated / HOUR {
+            self.repeat_sources(now - now % HOUR);
+        }
+        let Some(minute) = &mut self.minute else {
+            return;
+        };
+        let (first, since) = *minute.first.get_or_insert((*report, now));
+        let last = minute.measured.after.unwrap_or_default();
+        minute.measured.after = Some(totals(report, &first, last, now.abs_diff(since)));
+        minute.measured.latency_ms = report.latency_ms;
+        minute.measured.download_bps = report.download_bps;
+        minute.measured.upload_bps = report.upload_bps;
+        minute.heard = now;
+        self.viewer.client = report.client();
+        if now / MINUTE > minute.written / MINUTE {
+            self.write(false);
+        }
+    }
+
+    fn site_revealed(&mut self, site: &str) {
+        site.clone_into(&mut self.viewer.site);
+    }
+
+    fn ended(&mut self) {
+        if self.is_open {
+            self.write(true);
+            self.change_sources(BTreeMap::new(), unix_ms());
+        }
+        self.is_open = false;
     }
 }
 

@@ -7,7 +7,7 @@ use espalier_orchestrator_core::{ChannelId, PolicyDraft};
 use espalier_proto::v1;
 use espalier_proto::v1::report_service_client::ReportServiceClient as Client;
 use espalier_proto::v1::report_service_server::ReportService;
-use espalier_records::{Assumptions, Selection};
+use espalier_records::{Assumptions, Owner, Selection};
 use espalier_report_text::{PARTS, html};
 use espalier_settings::times::{DAY, milliseconds};
 use espalier_settings::{Experiment, Prices};
@@ -22,8 +22,9 @@ use crate::api::resource::{channel_id, named_in, short};
 use crate::channels::directory::Directory;
 use crate::channels::{ChannelError, check_policy};
 use crate::clock::unix_ms;
+use crate::credentials::Grant;
 use crate::forward::{answer, elsewhere, retry_without_owner};
-use crate::registry::ChannelRecord;
+use crate::registry::{ChannelRecord, Registry};
 
 /// The longest span of a report.
 const MAX_DAYS: i64 = 800;
@@ -50,7 +51,7 @@ impl ReportApi {
             Some(id) => reaching(request, id)?.grant,
             None => Caller::of(request)?.grant.clone(),
         };
-        let owner = self.directory.registry().owner_of_records(&grant);
+        let owner = owner_of_records(self.directory.registry(), &grant);
         let reaches = Arc::new(move |name: &str| name.parse().is_ok_and(|id| grant.reaches(&id)));
         Ok((
             self.records.as_ref().ok_or(ReportError::Off)?,
@@ -151,8 +152,9 @@ impl ReportService for ReportApi {
             return Err(invalid("consent_percent", "must be from 0 to 100").into());
         }
         let rehearsal = named_in(&self.directory, &request, "rehearsal", &wanted.rehearsal).await?;
-        let rehearsed = rehearsal.map(|it| {
-            let result = it.stored_result().filter(|it| it.viewers > 1);
+        let rehearsed = rehearsal.map(|record| {
+            let result =
+                record.run.and_then(|run| run.decoded_result()).filter(|result| result.viewers > 1);
             result
                 .map(|it| (it.viewers, it.offload))
                 .ok_or_else(|| invalid("rehearsal", "has no finished run with several viewers"))
@@ -239,6 +241,15 @@ impl ReportService for ReportApi {
         })
         .await
     }
+}
+
+/// Returns the customer whose records a holder of these rights may read; `None`: all records.
+fn owner_of_records(registry: &Registry, grant: &Grant) -> Option<Owner> {
+    let name = grant.customer.as_deref()?;
+    let id =
+        registry.accounts().customer(name).map_or(Some(u64::MAX), |customer| customer.created_ms);
+    let since = id.or_else(|| Some(registry.creation_of(name, 0)?.time_ms)).unwrap_or(0);
+    Some(Owner { id: id.unwrap_or(0), since: i64::try_from(since).unwrap_or(i64::MAX) })
 }
 
 fn check_time(field: &str, given: Option<Timestamp>, default: i64) -> Result<i64, ChannelError> {

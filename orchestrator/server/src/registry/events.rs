@@ -5,7 +5,6 @@ use espalier_orchestrator_core::ChannelId;
 use espalier_orchestrator_core::state::{
     ConditionChange, Conditions, EVENTS_FORMAT, MetaOp, NewEvent, Sealed,
 };
-use espalier_records::Owner;
 use serde::{Deserialize, Serialize};
 
 use super::{RecordError, Registry, RegistryError};
@@ -153,14 +152,6 @@ impl Registry {
         let events = creations
             .filter_map(|(number, it)| Some(Event { number, ..serde_json::from_slice(it).ok()? }));
         events.filter(|event| event.customer == customer).last()
-    }
-
-    /// Returns the customer whose records a holder of these rights may read; `None`: all records.
-    pub(crate) fn owner_of_records(&self, grant: &Grant) -> Option<Owner> {
-        let name = grant.customer.as_deref()?;
-        let id = self.accounts().customer(name).map_or(Some(u64::MAX), |it| it.created_ms);
-        let since = id.or_else(|| Some(self.creation_of(name, 0)?.time_ms)).unwrap_or(0);
-        Some(Owner { id: id.unwrap_or(0), since: i64::try_from(since).unwrap_or(i64::MAX) })
     }
 
     /// Returns how far a webhook has got. One from a backup begins with the first event.

@@ -10,7 +10,7 @@ use espalier_orchestrator_core::state::{
 };
 use espalier_orchestrator_core::{ChannelId, PeerId, PolicyDraft, SealedPolicy};
 use espalier_settings::{Experiment, Prices, Run};
-use espalier_signer::{Origin, OriginHeaders};
+use espalier_signer::{Origin, OriginHeaders, generated};
 use serde::{Deserialize, Serialize};
 
 use super::Refusals;
@@ -166,6 +166,16 @@ impl ChannelRecord {
         self.labels.contains_key(Self::ON_DEMAND)
     }
 
+    /// Returns the bitrate of the channel's stream, if the nodes generate it.
+    pub(crate) fn generated_bps(&self) -> Option<u64> {
+        generated::bitrate_of(&self.origin_uri).filter(|_| self.signer_uri.is_none())
+    }
+
+    /// Whether the nodes generate the channel's stream, as they do for a rehearsal.
+    pub(crate) fn is_generated(&self) -> bool {
+        self.generated_bps().is_some()
+    }
+
     /// Whether the two records differ in more than whom the channel refuses.
     pub(crate) fn differs_in_settings(&self, other: &Self) -> bool {
         let refusals = self.refusals.clone();
@@ -248,7 +258,7 @@ impl ChannelRecord {
 
     /// Returns the oldest format that has all fields that the record uses.
     pub(super) fn needed_format(&self) -> u32 {
-        if self.is_rehearsal() || self.run.is_some() {
+        if self.is_generated() || self.run.is_some() {
             REHEARSALS_FORMAT
         } else if self.policy.allow_on_wifi() {
             WIFI_FORMAT

@@ -11,6 +11,7 @@ use espalier_orchestrator_core::{PeerId, SiteMode};
 use espalier_process::{RequestedRange, requested_range};
 use espalier_proto::cluster::v1::Observation;
 use espalier_proto::v1;
+use espalier_settings::Run;
 use espalier_settings::times::timestamp;
 use espalier_signer::generated::{MAX_BPS, Segment};
 use espalier_token::{Claims, issue};
@@ -19,7 +20,8 @@ use http::header::{CACHE_CONTROL, CONTENT_LENGTH, CONTENT_RANGE, RANGE};
 use http::{HeaderMap, StatusCode};
 use tonic::Status;
 
-use super::{ROOM_SHIFT, Run, SELF_TEST};
+use super::channel::{attendance, is_running, is_self_test};
+use super::{ROOM_SHIFT, SELF_TEST};
 use crate::access::Access;
 use crate::channels::directory::{Channel, Directory};
 use crate::clock::{time, unix_ms};
@@ -60,7 +62,7 @@ impl Lobby {
             let record = channel.record.borrow();
             // Comparing hashes takes the same time however much of the secret is right.
             let is_valid = self.hash(invitation) == self.hash(&self.invitation(&record));
-            record.is_rehearsal() && (is_valid || invitation == SELF_TEST)
+            record.is_generated() && (is_valid || invitation == SELF_TEST)
         })
     }
 
@@ -103,16 +105,16 @@ impl Lobby {
         };
         if sent.invitation == SELF_TEST {
             let mode = site.map_or(SiteMode::Share, |it| it.1);
-            answer.has_partner = channel.attendance().ask_for_partner(sent.code, now);
+            answer.has_partner = attendance(&channel).ask_for_partner(sent.code, now);
             answer.sessions = self.both_ways(device, sent.code, sent.is_second).into();
             answer.sessions.retain(|it| {
                 mode == SiteMode::Share || mode == SiteMode::Receive && it.only_receives
             });
         } else if channel.id.as_str() == SELF_TEST {
-            let codes = channel.attendance().offer_partner(now).into_iter();
+            let codes = attendance(&channel).offer_partner(now).into_iter();
             answer.sessions = codes.flat_map(|it| self.both_ways(device, it, true)).collect();
         } else {
-            answer.next_ms = channel.attendance().attend(device, now);
+            answer.next_ms = attendance(&channel).attend(device, now);
             answer.sessions.extend(
                 run.filter(|it| it.start_ms <= now)
                     .and_then(|it| self.take_part(&channel, &it, sent)),
@@ -136,7 +138,7 @@ impl Lobby {
                 .collect(),
             ..Observation::default()
         };
-        channel.attendance().add(peer, measured);
+        attendance(channel).add(peer, measured);
         let lifetime = Duration::from_millis(run.end_ms.abs_diff(unix_ms())) + TOKEN_MARGIN;
         let claims = Claims::new(channel.id.as_str(), time(), lifetime);
         Some(v1::RehearsalSession {
@@ -164,8 +166,8 @@ impl Lobby {
         let channel = self.invited_to(invitation)?;
         let record = channel.record.borrow();
         // The first segments of a run can have the bitrate of the previous one.
-        let max_bps = if record.is_self_test() { record.generated_bps()? } else { MAX_BPS };
-        Segment::named(file, max_bps).filter(|_| record.is_rehearsing(unix_ms()))
+        let max_bps = if is_self_test(&record) { record.generated_bps()? } else { MAX_BPS };
+        Segment::named(file, max_bps).filter(|_| is_running(&record, unix_ms()))
     }
 }
 

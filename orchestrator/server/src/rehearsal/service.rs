@@ -13,7 +13,9 @@ use espalier_settings::times::{DAY, HOUR, MINUTE, milliseconds, timestamp};
 use espalier_signer::generated;
 use tonic::{Request, Response, Status};
 
-use super::{Lobby, SELF_TEST};
+use super::SELF_TEST;
+use super::channel::{attendance, evaluate, is_running};
+use super::lobby::Lobby;
 use crate::access::{Caller, ClientAddress};
 use crate::api::resource::{channel_id, named_in};
 use crate::api::{ChannelApi, Opaque, invalid};
@@ -38,7 +40,7 @@ pub(crate) struct RehearsalApi {
 impl RehearsalApi {
     async fn find(&self, id: &ChannelId) -> Result<Arc<Channel>, Status> {
         let channel = self.lobby.directory.find_current(id).await?;
-        Some(channel).filter(|it| it.record.borrow().is_rehearsal()).ok_or_else(|| {
+        Some(channel).filter(|it| it.record.borrow().is_generated()).ok_or_else(|| {
             Status::failed_precondition(format!(
                 "the channel {id} has a real stream; give the rehearsal a name of its own"
             ))
@@ -65,7 +67,7 @@ impl RehearsalApi {
 
     async fn describe(&self, caller: &Caller, id: &ChannelId, html: bool) -> Answer {
         let channel = self.find(id).await?;
-        let (so_far, record) = (channel.evaluate().await, channel.record.borrow().clone());
+        let (so_far, record) = (evaluate(&channel).await, channel.record.borrow().clone());
         let run = record.run.as_ref();
         let mut described = v1::Rehearsal {
             channel: format!("channels/{id}"),
@@ -77,8 +79,8 @@ impl RehearsalApi {
             start_time: run.map(|it| timestamp(it.start_ms)),
             end_time: run.map(|it| timestamp(it.end_ms)),
             bitrate_bps: run.and(record.generated_bps()).unwrap_or(0),
-            devices: channel.attendance().devices(),
-            result: record.stored_result().or(so_far),
+            devices: attendance(&channel).devices(),
+            result: run.and_then(Run::decoded_result).or(so_far),
             html: String::new(),
         };
         if html {
@@ -121,7 +123,7 @@ impl RehearsalService for RehearsalApi {
         if let Some((owner, request)) = elsewhere(directory, &id, &request).await? {
             return answer(Client::new(owner).start_rehearsal(request).await);
         }
-        if self.find(&id).await?.record.borrow().is_rehearsing(unix_ms()) {
+        if is_running(&self.find(&id).await?.record.borrow(), unix_ms()) {
             return Err(Status::failed_precondition("this rehearsal is running; stop it first"));
         }
         let like = named_in(directory, &request, "like", &wanted.like).await?;

@@ -8,7 +8,6 @@ use espalier_orchestrator_core::state::Party;
 use espalier_orchestrator_core::{ChannelId, Locality, PeerId, PeerRole, SessionOpened, TrackName};
 use espalier_proto::convert::{self, Faults};
 use espalier_proto::v1::{self, peer_message};
-use espalier_records::Viewer;
 use espalier_token::Claims;
 use futures::StreamExt as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -16,6 +15,7 @@ use tonic::Status;
 use tonic::metadata::MetadataMap;
 
 use super::counted_viewer::CountedViewer;
+use super::hooks::{NewSession, PeerAddresses, SessionHooks};
 use super::locator::Locator;
 use super::send_queues::QueueGuard;
 use super::session::{Incoming, Session};
@@ -28,7 +28,6 @@ use crate::config::Limits;
 use crate::gateway::{Closing, SessionError, SessionGuard, SessionSender};
 use crate::metrics::limit_reached;
 use crate::owner::cell::HandleError;
-use crate::records::{PeerRecord, Records};
 
 /// How long a peer may take to send its `Open`.
 const OPEN_WITHIN: Duration = Duration::from_secs(10);
@@ -51,8 +50,8 @@ pub(crate) struct PeerNode {
     pub(crate) stun: (String, Vec<u32>),
     pub(crate) locator: Arc<Locator>,
     pub(crate) signals: Arc<SignalRates>,
-    /// `None`: the node keeps no records.
-    pub(crate) records: Option<Arc<Records>>,
+    /// The features that take part in sessions.
+    pub(crate) hooks: Vec<Arc<dyn SessionHooks>>,
 }
 
 /// Runs the session of one peer: admits the peer, reads its messages, and ends the session if the
@@ -114,7 +113,7 @@ impl Admission {
                 self.sender.close(Closing::Now(Box::new(status)));
             }
         }
-        self.sender.record(PeerRecord::end);
+        self.sender.notify(|observer| observer.ended());
     }
 
     async fn admit<S: Incoming>(&self, incoming: &mut S) -> Result<Admitted, Status> {
@@ -149,19 +148,20 @@ impl Admission {
         self.apply_settings(&channel, &claims, &mut opened)?;
         let site = SiteWatch::new(
             node.access.registry.follow_accounts(),
-            &channel.record.borrow(),
+            id.clone(),
+            node.hooks.iter().any(|hooks| hooks.allows_unknown_sites(&channel)),
             self.address.0,
             local_ipv4,
         );
         if let Some(subnet) = site.subnet {
             subnet.apply(&mut opened);
         }
-        channel.record.borrow().admit_to_rehearsal(&mut opened)?;
+        node.hooks.iter().try_for_each(|hooks| hooks.admit(&channel, &mut opened))?;
         if is_optional {
             Self::check_rollout(&channel, opened.peer, is_measured, returns)?;
         }
         let counted = self.count(&id, returns)?;
-        self.begin_record(&channel, &opened, local_ipv4, is_measured);
+        self.add_observers(&channel, &opened, local_ipv4, is_measured);
         let profile = opened.profile;
         let party = Party::of(opened.peer, opened.role, &profile.locality);
         let cell = channel.cells.choose(&opened, previous);
@@ -255,40 +255,22 @@ impl Admission {
         }
     }
 
-    fn begin_record(
+    fn add_observers(
         &self,
         channel: &Channel,
         opened: &SessionOpened,
         local_ipv4: u32,
         is_measured: bool,
     ) {
-        let (Some(records), false) = (&self.node.records, channel.record.borrow().is_rehearsal())
-        else {
-            return;
-        };
-        if self.guest.is_some() && !self.node.access.guests.may_report(self.address, Duration::ZERO)
-        {
-            return;
-        }
-        let player = if self.attached.is_some() { "browser" } else { "native" };
-        let accounts = self.node.access.registry.accounts();
-        let viewer = Viewer {
-            player: player.to_owned(),
-            ..self.node.locator.viewer(
-                self.address.0,
-                local_ipv4,
-                &channel.record.borrow(),
-                &accounts,
-            )
-        };
-        let record = PeerRecord::new(
-            (&records.recorder, &channel.signer),
-            viewer,
+        let session = NewSession {
             opened,
+            addresses: PeerAddresses { peer: opened.peer, public: self.address, local_ipv4 },
+            is_guest: self.guest.is_some(),
+            is_browser: self.attached.is_some(),
             is_measured,
-            unix_ms(),
-        );
-        self.sender.begin_record(record);
+        };
+        let observers = self.node.hooks.iter().filter_map(|hooks| hooks.began(channel, &session));
+        self.sender.add_observers(observers.collect());
     }
 
     /// Adds the session to the gateway, and waits until the peer has been welcomed.

@@ -13,13 +13,10 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use espalier_orchestrator_core::{Locality, SiteRule, SiteTable, region_name};
-use espalier_records::Viewer;
+use espalier_orchestrator_core::{Locality, SiteRule, SiteTable};
 use hmac::Mac as _;
 
 use crate::config::LocalityConfig;
-use crate::credentials::Accounts;
-use crate::registry::ChannelRecord;
 use crate::secret;
 
 /// Separates the hashes of addresses from other uses of the key.
@@ -88,31 +85,6 @@ impl Locator {
         }
     }
 
-    /// Returns what the records keep of an address: its country, network and site. Without a
-    /// database, the country is the region of its subnet, if that is a country.
-    pub(crate) fn viewer(
-        &self,
-        client: Option<IpAddr>,
-        local_ipv4: u32,
-        channel: &ChannelRecord,
-        accounts: &Accounts,
-    ) -> Viewer {
-        let site = accounts
-            .sites_of(&channel.id)
-            .and_then(|it| it.name(it.find(client?, local_ipv4.into())?.site));
-        let locality = self.locate(client, &channel.policy.sites);
-        let known = client.map(|it| self.country(it.to_canonical())).filter(|it| *it != 0);
-        let region = region_name(known.unwrap_or(locality.region));
-        Viewer {
-            channel: channel.id.to_string(),
-            country: Some(region).filter(|it| it.len() == 2).unwrap_or_default(),
-            network: locality.asn,
-            site: site.unwrap_or_default().to_owned(),
-            owner: accounts.owner_id(channel.id.as_str()),
-            ..Viewer::default()
-        }
-    }
-
     /// Returns the node's region. Peers that answer fast are assumed to be in it.
     pub(crate) fn region(&self) -> u16 {
         self.config.region
@@ -122,7 +94,8 @@ impl Locator {
         self.config.sites.find(client).copied()
     }
 
-    fn country(&self, client: IpAddr) -> u16 {
+    /// Returns the country of an address in the database; 0 if it has none.
+    pub(crate) fn country(&self, client: IpAddr) -> u16 {
         let countries = self.config.countries.as_ref();
         countries.map_or(0, |it| it.country(client))
     }

@@ -2,6 +2,7 @@
 
 mod admission;
 mod counted_viewer;
+mod hooks;
 mod locator;
 mod send_queues;
 mod session;
@@ -10,6 +11,7 @@ mod site_watch;
 mod withdrawal;
 
 pub(crate) use admission::{Admission, PeerNode};
+pub(crate) use hooks::{NewSession, PeerAddresses, SessionHooks};
 pub(crate) use locator::Locator;
 pub(crate) use send_queues::{SendOutcome, SendQueues};
 pub(crate) use signal_rates::SignalRates;

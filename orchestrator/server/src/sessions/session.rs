@@ -14,12 +14,13 @@ use governor::{Quota, RateLimiter};
 use tonic::Status;
 
 use super::admission::{PeerNode, TrackSelection};
+use super::hooks::PeerAddresses;
 use super::signal_rates::Sender;
 use super::site_watch::SiteWatch;
 use crate::access::ClientAddress;
 use crate::channels::directory::Channel;
 use crate::gateway::{Closing, SessionError, SessionGuard, SessionSender};
-use crate::{metrics, rehearsal};
+use crate::metrics;
 
 /// The largest session description (SDP), bytes.
 const MAX_SDP: usize = 64 * 1024;
@@ -110,7 +111,14 @@ impl Session {
         if let Some(tracks) = self.track_selection.kept_back() {
             self.guard.update(PeerUpdate::WantTracks(tracks))?;
         }
-        if !rehearsal::observe(&self.channel, peer, (self.site.seen, self.site.local_ipv4), &kind) {
+        let public = ClientAddress(self.site.seen);
+        let from = PeerAddresses { peer, public, local_ipv4: self.site.local_ipv4 };
+        if self
+            .node
+            .hooks
+            .iter()
+            .any(|hooks| hooks.received(&self.channel, &from, &kind).is_break())
+        {
             self.guard.leave();
             return Ok(false);
         }
@@ -130,7 +138,7 @@ impl Session {
                 // The policy may have changed.
                 self.set_profile(self.profile)?;
                 self.guard.report(convert::report(&report));
-                self.sender.record(|record, now| record.report(&report, now));
+                self.sender.notify(|observer| observer.reported(&report));
             }
             Kind::WantTracks(mut wanted) => {
                 let parts = core::mem::take(&mut wanted.parts);
@@ -142,7 +150,7 @@ impl Session {
                 self.site.local_ipv4 = profile.local_ipv4;
                 if self.site.has_changed() {
                     if let Some(site) = self.site.revealed() {
-                        self.sender.record(|record, _| record.set_site(site));
+                        self.sender.notify(|observer| observer.site_revealed(&site));
                     }
                     return Ok(false);
                 }

@@ -7,7 +7,6 @@ use espalier_orchestrator_core::{ChannelId, SiteList, SiteMode, SiteSubnet};
 use tokio::sync::watch;
 
 use crate::credentials::Accounts;
-use crate::registry::ChannelRecord;
 
 /// Stands in for the subnet of a peer that could be in any, also in a VPN. So it has no neighbours.
 pub(crate) const UNKNOWN_SUBNET: SiteSubnet = SiteSubnet { site: u32::MAX, mode: SiteMode::Off };
@@ -19,8 +18,8 @@ pub(crate) const UNKNOWN_SITE: &str = "(local address unknown)";
 pub(crate) struct SiteWatch {
     accounts: watch::Receiver<Arc<Accounts>>,
     channel: ChannelId,
-    /// False in the self-test, whose peers choose each other.
-    is_gated: bool,
+    /// Whether the peer gets neighbours even while it could be in any site.
+    allows_unknown: bool,
     pub(super) seen: Option<IpAddr>,
     /// The address in the peer's profile.
     pub(super) local_ipv4: u32,
@@ -30,12 +29,12 @@ pub(crate) struct SiteWatch {
 impl SiteWatch {
     pub(super) fn new(
         accounts: watch::Receiver<Arc<Accounts>>,
-        record: &ChannelRecord,
+        channel: ChannelId,
+        allows_unknown: bool,
         seen: Option<IpAddr>,
         local_ipv4: u32,
     ) -> Self {
-        let (channel, is_gated) = (record.id.clone(), !record.is_self_test());
-        let watch = Self { accounts, channel, is_gated, seen, local_ipv4, subnet: None };
+        let watch = Self { accounts, channel, allows_unknown, seen, local_ipv4, subnet: None };
         Self { subnet: watch.find(), ..watch }
     }
 
@@ -44,7 +43,7 @@ impl SiteWatch {
         let (list, seen) = (accounts.sites_of(&self.channel)?, self.seen?.to_canonical());
         let found = list.find(seen, self.local_ipv4.into());
         let is_unknown =
-            self.local_ipv4 == 0 && self.is_gated && needs_local_address(list, seen, found);
+            self.local_ipv4 == 0 && !self.allows_unknown && needs_local_address(list, seen, found);
         if is_unknown { Some(UNKNOWN_SUBNET) } else { found }
     }
 

@@ -5,11 +5,13 @@ mod management;
 mod passwords;
 mod recorder;
 mod recordings;
+mod titles;
 mod uplink;
 mod viewers;
 
 use core::time::Duration;
 use std::collections::HashMap;
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use axum::body::Bytes;
@@ -27,13 +29,25 @@ use crate::api::{ChannelApi, Opaque};
 use crate::channels::StreamUrl;
 use crate::channels::coordinator::is_origin_full;
 use crate::channels::directory::{Channel, Directory};
-use crate::config::{NodeConfig, StreamPattern};
+use crate::config::StreamPattern;
 use crate::lock;
+use crate::lookup::StreamHost;
+use crate::node::{Additions, NodeParts};
 use crate::privacy::Privacy;
 use crate::status::refusal;
 
 /// How often to look for changes that `espalier setup` has made.
 const RELOAD_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Adds the player page to a node, and the website whose description is in `folder`.
+pub(crate) fn install(folder: Option<&Path>, node: &NodeParts<'_>, additions: &mut Additions) {
+    let host = WebsiteHost::new(folder, node);
+    node.spawn(Arc::clone(&host).follow());
+    node.spawn(Arc::clone(&host).keep_recording());
+    additions.viewer_routes.push(host.management_routes());
+    additions.page_routes.extend([titles::routes(&host), host.viewer_routes()]);
+    additions.stream_host = Some(host);
+}
 
 /// Serves the website. A node without one has only the player page.
 pub(crate) struct WebsiteHost {
@@ -59,30 +73,25 @@ pub(crate) struct WebsiteHost {
 }
 
 impl WebsiteHost {
-    pub(crate) fn new(
-        config: &NodeConfig,
-        directory: &Arc<Directory>,
-        access: &Arc<Access>,
-        privacy: &Arc<Privacy>,
-        api: ChannelApi,
-    ) -> Arc<Self> {
-        let folder = config.website.clone().map(Folder);
-        let archive = config.website.as_ref().map(|website| {
-            let path = config.data_dir.as_ref().unwrap_or(website).join(RECORDINGS);
+    fn new(folder: Option<&Path>, node: &NodeParts<'_>) -> Arc<Self> {
+        let config = node.config;
+        let archive = folder.map(|website| {
+            let path = config.data_dir.as_deref().unwrap_or(website).join(RECORDINGS);
             Archive::open(path, |recording, error| {
                 tracing::error!(recording, %error, "a recording's index cannot be read");
             })
         });
+        let folder = folder.map(|path| Folder(path.to_owned()));
         Arc::new(Self {
             site: Mutex::new(folder.as_ref().and_then(|it| it.load().ok()?).map(Arc::new)),
             folder: folder.map(tokio::sync::Mutex::new),
             uplink: Mutex::default(),
             capacity_bps: config.limits.origin_capacity_bps,
             pattern: config.on_demand.patterns.first().cloned(),
-            directory: Arc::clone(directory),
-            access: Arc::clone(access),
-            privacy: Arc::clone(privacy),
-            api: Opaque::new(api),
+            directory: Arc::clone(node.directory),
+            access: Arc::clone(node.access),
+            privacy: Arc::clone(node.privacy),
+            api: Opaque::new(node.channel_api()),
             guesses: Default::default(),
             posters: Default::default(),
             web_server: config.web_server.as_ref().map(|it| it.url.clone()),
@@ -128,14 +137,19 @@ impl WebsiteHost {
 
     /// Returns the URL of the stream behind a link, if its channel is created on demand.
     pub(crate) fn on_demand_source(&self, name: &str) -> Option<String> {
-        let described = self.site().and_then(|site| site.pattern(site.stream(name)?));
-        described.map(|it| it.replace("{name}", name)).or(self.pattern.as_ref()?.address(name))
+        self.pattern
+            .as_ref()
+            .and_then(|pattern| self.described_source(name).or(pattern.address(name)))
+    }
+
+    fn described_source(&self, name: &str) -> Option<String> {
+        let site = self.site()?;
+        Some(site.pattern(site.stream(name)?)?.replace("{name}", name))
     }
 
     /// Whether newcomers should get the stream from other viewers.
     pub(crate) async fn is_full(&self, channel: &Channel) -> bool {
-        self.capacity_bps.is_some_and(|it| lock(&self.uplink).is_full(it))
-            || is_origin_full(channel).await
+        self.is_uplink_full() || is_origin_full(channel).await
     }
 
     /// Returns the channel behind a link.
@@ -144,6 +158,21 @@ impl WebsiteHost {
             let streams = self.privacy.at(&StreamUrl::parse(&self.on_demand_source(name)?)?, true);
             self.directory.find(streams.first()?.channel.as_ref()?.as_str()).ok()
         })
+    }
+}
+
+impl StreamHost for WebsiteHost {
+    fn source(&self, name: &str) -> Option<String> {
+        self.on_demand_source(name)
+    }
+
+    fn ingest_host(&self, name: &str) -> Option<String> {
+        let site = self.site()?;
+        site.stream(name)?.origin.is_none().then(|| site.ingest_host().to_owned())
+    }
+
+    fn is_uplink_full(&self) -> bool {
+        self.capacity_bps.is_some_and(|capacity| lock(&self.uplink).is_full(capacity))
     }
 }
 

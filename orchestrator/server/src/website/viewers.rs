@@ -1,7 +1,7 @@
 //! The routes under `/player` with which the player page learns about its stream.
 
 use core::time::Duration;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Path, State};
@@ -83,13 +83,17 @@ impl WebsiteHost {
     }
 }
 
+/// When a page last found a channel's stream on the air.
+#[derive(Default)]
+struct LastLive(Mutex<Option<Instant>>);
+
 fn seconds_since_live(channel: &Channel) -> Option<u64> {
     channel.demand.note(User::Watcher);
-    let mut heads = lock(&channel.headcount);
+    let mut last_live = lock(&channel.features.get::<LastLive>().0);
     if channel.signer.status().origin.state == OriginState::Live {
-        heads.live_at = Some(Instant::now());
+        *last_live = Some(Instant::now());
     }
-    heads.live_at.map(|at| at.elapsed().as_secs())
+    last_live.map(|at| at.elapsed().as_secs())
 }
 
 fn parameter(head: &Parts, name: &str) -> Option<String> {

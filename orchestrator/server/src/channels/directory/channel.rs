@@ -19,7 +19,7 @@ use tokio_util::task::TaskTracker;
 use super::LocalShard;
 use super::cells::{Cells, LocalCell};
 use super::demand::{Demand, DemandGuard, User};
-use crate::channels::{ChannelError, Observer, coordinator, signing};
+use crate::channels::{ChannelError, FeatureState, Headcount, Observer, coordinator, signing};
 use crate::owner::CellParent;
 use crate::owner::cell::{CellHandle, HandleError};
 use crate::owner::ownership::Ownership;
@@ -35,12 +35,12 @@ pub(crate) struct Channel {
     /// The origin that the signer reads.
     pub(super) origin: watch::Sender<Origin>,
     pub(crate) signer: SignerHandle,
-    /// The media bytes that the signer has read here, and that are not in the records yet.
+    /// The media bytes that the signer has read here, since somebody last took them.
     pub(crate) signer_bytes: Arc<std::sync::atomic::AtomicU64>,
-    /// The guests whose measurements at this node count in the experiment.
-    pub(crate) guest_seats: std::sync::Mutex<espalier_records::GuestSeats>,
-    pub(crate) headcount: std::sync::Mutex<crate::channels::Headcount>,
-    pub(crate) attendance: std::sync::Mutex<crate::rehearsal::Attendance>,
+    /// The viewers that were seen outside the trees too.
+    pub(crate) headcount: std::sync::Mutex<Headcount>,
+    /// What the features on top of the node know about this channel.
+    pub(crate) features: FeatureState,
     /// Counts the users of the signer's statements.
     pub(crate) demand: Demand,
     /// Cancelled when the channel ends.
