@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use espalier_proto::v1;
 use espalier_proto::v1::node_message::Kind;
+use espalier_test_node::{FakePeer, create_request, hex, is_cdn, open, origin, parts, until};
 use futures::TryStreamExt as _;
 use nix::sys::signal::Signal;
 use tonic::Code;
 
 use crate::members::{ClusterDir, Member, name};
-use crate::support::{FakePeer, create_request, hex, is_cdn, open, origin, parts, until};
 
 /// Small enough to divide a few peers. Such a cell is merged once it has three or fewer.
 const LIMITS: &str = "cell_size = 12";

@@ -1,9 +1,9 @@
 //! A cluster of three processes. One of them is killed, and only its own peers are affected.
 
 use espalier_proto::v1;
+use espalier_test_node::{FakePeer, create_request, hex, is_cdn, open, origin, source_peer, until};
 
 use crate::members::ClusterDir;
-use crate::support::{FakePeer, create_request, hex, is_cdn, open, origin, source_peer, until};
 
 #[tokio::test]
 async fn a_killed_owner_is_replaced_and_the_tree_is_the_same() {

@@ -4,14 +4,14 @@ use std::time::{Duration, Instant};
 
 use espalier_proto::v1::node_message::Kind;
 use espalier_proto::v1::{self, ClusterNodeState};
+use espalier_test_node::{
+    Bearer, FakePeer, assert_invalid, assert_refused, create_request, hex, open, origin, until,
+    within,
+};
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
 use crate::members::{ClusterDir, Member, loopback, name};
-use crate::support::{
-    Bearer, FakePeer, assert_invalid, assert_refused, create_request, hex, open, origin, until,
-    within,
-};
 
 async fn add(at: &Member, address: &str) -> Result<v1::ClusterNode, Status> {
     let cluster_address = address.to_owned();

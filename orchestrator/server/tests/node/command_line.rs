@@ -4,9 +4,9 @@ use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Output, Stdio};
 
 use espalier_orchestrator_core::state::NEWEST_FORMAT;
+use espalier_test_node::{create_request, no_origin, until, within};
 
 use crate::restart::{Process, channels, connect};
-use crate::support::{create_request, no_origin, until, within};
 
 fn run(arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_espalier-orchestrator")).args(arguments).output().unwrap()

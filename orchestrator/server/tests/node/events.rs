@@ -11,17 +11,18 @@ use base64::engine::general_purpose::STANDARD;
 use espalier_proto::v1;
 use espalier_proto::v1::event_service_client::EventServiceClient;
 use espalier_proto::v1::peer_message::Kind as FromPeer;
+use espalier_test_node::{
+    Authed, Bearer, TestNode, assert_invalid, assert_refused, create_request, no_origin, open,
+    origin, serve, until, within,
+};
 use hmac::{Hmac, Mac as _};
 use serde_json::Value;
 use tokio::sync::mpsc;
 use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 
+use crate::in_process::dev_node;
 use crate::members::ClusterDir;
-use crate::support::{
-    Authed, Bearer, TestNode, assert_invalid, assert_refused, create_request, no_origin, open,
-    origin, serve, until, within,
-};
 
 fn client(transport: &Channel, token: &str) -> EventServiceClient<Authed> {
     EventServiceClient::with_interceptor(transport.clone(), Bearer::new(token))
@@ -46,7 +47,7 @@ fn kinds(events: &[v1::Event]) -> Vec<&str> {
 
 #[tokio::test]
 async fn the_life_of_a_channel_is_a_numbered_stream_that_can_be_continued() {
-    let node = TestNode::dev().await;
+    let node = dev_node().await;
     let mut client = client(&node.transport, &node.token);
     let mut stream = client.watch_events(after(0)).await.unwrap().into_inner();
     let uri = origin().await;
@@ -87,7 +88,7 @@ async fn the_life_of_a_channel_is_a_numbered_stream_that_can_be_continued() {
 
 #[tokio::test]
 async fn a_dead_origin_and_an_exceeded_budget_are_events() {
-    let node = TestNode::dev().await;
+    let node = dev_node().await;
     let mut stream =
         client(&node.transport, &node.token).watch_events(after(0)).await.unwrap().into_inner();
     node.create("dead", &no_origin()).await;

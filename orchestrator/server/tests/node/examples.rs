@@ -4,16 +4,17 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use espalier_proto::v1;
+use espalier_test_node::{TestNode, origin, within};
 use tokio::process::Command;
 
-use crate::support::{TestNode, origin, within};
+use crate::in_process::dev_node;
 
 fn workspace() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
 async fn works(mut client: Command) {
-    let node = TestNode::dev().await;
+    let node = dev_node().await;
     let origin = origin().await;
     client
         .arg(origin)

@@ -2,9 +2,11 @@
 
 use espalier_proto::v1::peer_service_client::PeerServiceClient;
 use espalier_proto::v1::{self, node_message, peer_message, signal};
+use espalier_test_node::{
+    Bearer, FakePeer, change, create_request, hex, open, origin, until, within,
+};
 
 use crate::members::{ClusterDir, loopback};
-use crate::support::{Bearer, FakePeer, create_request, hex, open, origin, until, within};
 
 #[tokio::test]
 async fn a_gateway_is_preferred_has_metrics_and_uses_up_no_id_of_a_node() {
@@ -68,4 +70,40 @@ async fn a_browsers_call_and_its_signal_pass_from_one_gateway_to_another() {
     PeerServiceClient::new(one.transport.clone()).send(call).await.unwrap();
     let arrived = node_message::Kind::Signal(v1::Signal { peer: hex(2), ..offer.clone() });
     while parent.receive().await.unwrap() != arrived {}
+}
+
+#[tokio::test]
+async fn guests_at_a_gateway_fill_cells_and_go_when_the_channel_becomes_private() {
+    let (cluster, voters) =
+        ClusterDir::founded::<3>("cell_size = 12\norigin_capacity_mbps = 1").await;
+    let gateway = cluster.start(&cluster.gateway(4));
+    let request = create_request("news", &origin().await);
+    until(|| async { voters[0].channels().create_channel(request.clone()).await.ok() }).await;
+    until(|| async { voters[1].channels().update_channel(change("news", true)).await.ok() }).await;
+    let mut guests = Vec::new();
+    for id in 1..=28 {
+        guests.push(
+            until(|| async {
+                FakePeer::attach(&gateway.transport, "public", open("news", id)).await.ok()
+            })
+            .await,
+        );
+    }
+    // The gateway owns nothing, and still tells pages that these downloads fill the origin.
+    let (lookup, downloaded) =
+        (format!("http://{}/stream?channel=news", gateway.place.public), std::cell::Cell::new(0));
+    until(|| async {
+        downloaded.update(|it| it + 100_000);
+        for guest in &guests {
+            let report = v1::Report { bytes_from_cdn: downloaded.get(), ..Default::default() };
+            let kind = Some(v1::peer_message::Kind::Report(report));
+            // A merge of cells may have ended the session.
+            drop(guest.outgoing.try_send(v1::PeerMessage { kind }));
+        }
+        let answer = reqwest::Client::new().post(&lookup).send().await.ok()?;
+        answer.text().await.ok()?.contains(r#""origin_full":true"#).then_some(())
+    })
+    .await;
+    until(|| async { voters[2].channels().update_channel(change("news", false)).await.ok() }).await;
+    assert_eq!(guests.pop().unwrap().end().await.code(), tonic::Code::Unauthenticated);
 }

@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use espalier_cluster::CertificatePems;
-use espalier_orchestrator::{Limits, NodeConfig, StartError, TlsConfig};
+use espalier_orchestrator_api::StartError;
+use espalier_orchestrator_node::config::{Limits, NodeConfig, TlsConfig};
 use espalier_proto::v1;
 use espalier_proto::v1::channel_service_client::ChannelServiceClient;
+use espalier_test_node::{Bearer, TestNode, create_request, no_origin, within};
 use tokio::io::AsyncReadExt as _;
 use tonic::Code;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig};
@@ -14,7 +16,7 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
-use crate::support::{Bearer, TestNode, create_request, no_origin, within};
+use crate::in_process::{dev_node, node_with};
 
 // These keys are only for tests. The certificates are valid until 2126.
 const CA: &str = include_str!("../keys/ca.pem");
@@ -30,7 +32,7 @@ fn with_tls(certificate: &str, key: &str) -> NodeConfig {
 
 #[tokio::test]
 async fn with_a_certificate_only_tls_is_accepted() {
-    let node = espalier_orchestrator::Node::start(with_tls(CERTIFICATE, KEY)).await.unwrap();
+    let node = espalier_orchestrator::start(with_tls(CERTIFICATE, KEY).into()).await.unwrap();
     assert!(node.endpoint().starts_with("https://"));
     let tls =
         ClientTlsConfig::new().ca_certificate(Certificate::from_pem(CA)).domain_name("localhost");
@@ -55,13 +57,13 @@ async fn with_a_certificate_only_tls_is_accepted() {
 
 #[tokio::test]
 async fn an_invalid_certificate_prevents_the_start() {
-    let error = espalier_orchestrator::Node::start(with_tls("nonsense", KEY)).await.err();
+    let error = espalier_orchestrator::start(with_tls("nonsense", KEY).into()).await.err();
     assert!(matches!(error, Some(StartError::Tls(_))), "{error:?}");
 }
 
 #[tokio::test]
 async fn the_health_service_needs_no_token() {
-    let node = TestNode::dev().await;
+    let node = dev_node().await;
     let mut health = HealthClient::new(node.transport.clone());
     for service in ["", "espalier.v1.PeerService", "espalier.v1.ChannelService"] {
         let request = HealthCheckRequest { service: service.to_owned() };
@@ -98,7 +100,7 @@ macro_rules! listed {
 
 #[tokio::test]
 async fn reflection_of_either_version_lists_the_public_services_alone() {
-    let node = TestNode::dev().await;
+    let node = dev_node().await;
     let public = [
         "espalier.v1.AccessService",
         "espalier.v1.ChannelService",
@@ -124,7 +126,7 @@ async fn reflection_of_either_version_lists_the_public_services_alone() {
 
 #[tokio::test]
 async fn requests_that_are_too_large_and_methods_that_are_not_there_are_refused() {
-    let node = TestNode::dev().await;
+    let node = dev_node().await;
     let huge = create_request("news", &"x".repeat(5_000_000));
     let refused = node.channels().create_channel(huge).await.unwrap_err();
     assert_eq!(refused.code(), Code::OutOfRange, "{refused:?}");
@@ -134,7 +136,7 @@ async fn requests_that_are_too_large_and_methods_that_are_not_there_are_refused(
 
 #[tokio::test]
 async fn silent_connections_without_a_token_are_limited_and_closed() {
-    let node = TestNode::start(NodeConfig {
+    let node = node_with(NodeConfig {
         limits: Limits { strangers_per_address: 3, ..Limits::default() },
         ..NodeConfig::dev()
     })

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use espalier_proto::v1;
+use espalier_test_node::{create_request, no_origin, until};
 use tonic::Code;
 
 use crate::members::{ClusterDir, Member, name};
-use crate::support::{create_request, no_origin, until};
 
 const CHANNELS: usize = 120;
 

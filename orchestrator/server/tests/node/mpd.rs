@@ -7,9 +7,9 @@ use axum::Router;
 use axum::routing::get;
 use espalier_proto::v1::signer_service_client::SignerServiceClient;
 use espalier_proto::v1::{self, feed_message::Kind};
+use espalier_test_node::{Bearer, create_request, serve, until, within};
 
 use crate::members::{ClusterDir, Member};
-use crate::support::{Bearer, create_request, serve, until, within};
 
 /// Starts an origin whose segments have no numbers, and durations from which none can be computed.
 async fn origin() -> String {

@@ -3,9 +3,9 @@
 use espalier_proto::v1;
 use espalier_proto::v1::measurement_service_client::MeasurementServiceClient;
 use espalier_proto::v1::report_service_client::ReportServiceClient;
+use espalier_test_node::{Bearer, create_request, origin, until};
 
 use crate::members::{ClusterDir, Member};
-use crate::support::{Bearer, create_request, origin, until};
 
 async fn report(at: &Member, token: &str) -> v1::ChannelReport {
     let mut client =

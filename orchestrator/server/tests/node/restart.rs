@@ -4,14 +4,16 @@ use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use espalier_orchestrator::{Limits, Node, NodeConfig, StartError};
+use espalier_orchestrator_api::{Node, StartError};
+use espalier_orchestrator_node::config::{Limits, NodeConfig};
 use espalier_proto::v1;
-use tonic::transport::Channel;
-
-use crate::support::{
+use espalier_test_node::{
     Bearer, FakePeer, TestNode, create_request, hex, is_cdn, no_origin, open, origin, source_peer,
     until, within,
 };
+use tonic::transport::Channel;
+
+use crate::in_process::{dev_node, node_with};
 
 fn kept(path: &Path) -> NodeConfig {
     NodeConfig { data_dir: Some(path.to_owned()), limits: Limits::default(), ..NodeConfig::dev() }
@@ -198,7 +200,7 @@ async fn track(transport: &Channel, token: &str) -> Option<v1::TrackStatus> {
 #[tokio::test]
 async fn a_deleted_channel_stays_deleted_and_a_changed_policy_stays_changed() {
     let dir = tempfile::tempdir().unwrap();
-    let first = TestNode::start(kept(dir.path())).await;
+    let first = node_with(kept(dir.path())).await;
     first.create("old", &no_origin()).await;
     first.create("new", &no_origin()).await;
     let delete = v1::DeleteChannelRequest { name: "channels/old".to_owned(), etag: String::new() };
@@ -217,7 +219,7 @@ async fn a_deleted_channel_stays_deleted_and_a_changed_policy_stays_changed() {
     drop(first.transport);
     first.node.shutdown().await;
 
-    let second = TestNode::start(kept(dir.path())).await;
+    let second = node_with(kept(dir.path())).await;
     assert_eq!(second.token, token);
     let list = v1::ListChannelsRequest::default();
     let list = second.channels().list_channels(list).await.unwrap().into_inner().channels;
@@ -229,10 +231,13 @@ async fn a_deleted_channel_stays_deleted_and_a_changed_policy_stays_changed() {
 #[tokio::test]
 async fn a_data_directory_is_locked_and_a_damaged_one_prevents_the_start() {
     let dir = tempfile::tempdir().unwrap();
-    let first = TestNode::start(kept(dir.path())).await;
+    let first = node_with(kept(dir.path())).await;
     first.create("news", &no_origin()).await;
     let free = NodeConfig { listen: ([127, 0, 0, 1], 0).into(), ..kept(dir.path()) };
-    let error = within(Node::start(free.clone())).await.err().expect("the directory is in use");
+    let error = within(espalier_orchestrator::start(free.clone().into()))
+        .await
+        .err()
+        .expect("the directory is in use");
     assert!(matches!(error, StartError::Store(_)), "{error}");
     drop(first.transport);
     first.node.shutdown().await;
@@ -243,12 +248,13 @@ async fn a_data_directory_is_locked_and_a_damaged_one_prevents_the_start() {
     // remove used bytes.
     let used = good.iter().rposition(|byte| *byte != 0).unwrap();
     std::fs::write(&file, &good[..used / 2]).unwrap();
-    let error = within(Node::start(free)).await.err().expect("the file is damaged");
+    let error =
+        within(espalier_orchestrator::start(free.into())).await.err().expect("the file is damaged");
     assert!(matches!(error, StartError::Cluster(_)), "{error}");
     let source = std::error::Error::source(&error).unwrap().to_string();
     assert!(source.contains("damaged"), "{source}");
     std::fs::write(&file, &good).unwrap();
-    let again = TestNode::start(kept(dir.path())).await;
+    let again = node_with(kept(dir.path())).await;
     again.get("news").await;
     again.node.shutdown().await;
 }
@@ -274,7 +280,7 @@ fn database(dir: &Path) -> std::path::PathBuf {
 
 #[tokio::test]
 async fn a_stopping_node_lists_all_channels_or_refuses() {
-    let node = TestNode::dev().await;
+    let node = dev_node().await;
     for number in 0..20 {
         node.create(&format!("c-{number}"), &no_origin()).await;
     }

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use espalier_settings::times::{DAY, rfc3339};
+use espalier_test_node::until;
 
 use crate::members::{ClusterDir, Place};
-use crate::support::until;
 
 /// Makes a file of another node with this age.
 fn file(table: &Path, days: i64) -> PathBuf {

@@ -3,10 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use espalier_orchestrator::NodeConfig;
+use espalier_orchestrator_node::config::NodeConfig;
 use espalier_proto::v1;
 use espalier_proto::v1::cluster_service_client::ClusterServiceClient;
 use espalier_proto::v1::peer_message::Kind as FromPeer;
+use espalier_test_node::{
+    Bearer, FakePeer, TestNode, assert_invalid, assert_refused, create_request, no_origin, nowhere,
+    open, origin, until, within,
+};
 use futures::TryStreamExt as _;
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
@@ -15,11 +19,8 @@ use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
+use crate::in_process::dev_node;
 use crate::members::ClusterDir;
-use crate::support::{
-    Bearer, FakePeer, TestNode, assert_invalid, assert_refused, create_request, no_origin, nowhere,
-    open, origin, until, within,
-};
 
 /// The authorization that each method requires. The test fails if a method is missing here.
 const METHODS: &[(&str, &[(&str, &str)])] = &[
@@ -190,7 +191,7 @@ async fn every_method_accepts_only_authorized_callers() {
         table.keys().map(|(service, method)| ((*service).to_owned(), (*method).to_owned()));
     assert_eq!(listed.collect::<BTreeSet<_>>(), methods.collect(), "the table lacks a method");
 
-    let node = TestNode::dev().await;
+    let node = dev_node().await;
     node.create("news", &no_origin()).await;
     let mut callers = vec![("nobody".to_owned(), None)];
     callers.push(("viewer".to_owned(), Some(node.viewer_token("news").await)));
@@ -225,7 +226,7 @@ async fn every_method_accepts_only_authorized_callers() {
 
 #[tokio::test]
 async fn a_token_is_for_its_channels_and_gives_no_more_than_it_has() {
-    let node = TestNode::dev().await;
+    let node = dev_node().await;
     for channel in ["news", "sport-1", "sport-2"] {
         node.create(channel, &no_origin()).await;
     }
@@ -323,7 +324,7 @@ async fn ended(peer: &mut FakePeer) -> Status {
 
 #[tokio::test]
 async fn a_removed_viewer_cannot_return_under_another_id() {
-    let node = TestNode::dev().await;
+    let node = dev_node().await;
     node.create("news", &no_origin()).await;
     let (token, other) = (node.viewer_token("news").await, node.viewer_token("news").await);
     let mut removed = FakePeer::join(&node, &token, open("news", 1)).await.unwrap();
@@ -364,7 +365,7 @@ async fn a_removed_viewer_cannot_return_under_another_id() {
 
 #[tokio::test]
 async fn a_removal_waits_for_a_viewer_whose_record_is_not_stored_yet() {
-    let node = TestNode::dev().await;
+    let node = dev_node().await;
     node.create("news", &no_origin()).await;
     let peer = open("news", 1).peer;
     let request = v1::RemoveViewerRequest { channel: "channels/news".to_owned(), peer };
@@ -378,7 +379,7 @@ async fn a_removal_waits_for_a_viewer_whose_record_is_not_stored_yet() {
 
 #[tokio::test]
 async fn a_viewer_without_a_session_counts_as_removed_only_when_its_token_is_revoked() {
-    let node = TestNode::dev().await;
+    let node = dev_node().await;
     node.create("news", &origin().await).await;
     let token = node.viewer_token("news").await;
     let mut away = FakePeer::join(&node, &token, open("news", 1)).await.unwrap();
@@ -399,7 +400,7 @@ async fn a_viewer_without_a_session_counts_as_removed_only_when_its_token_is_rev
 
 #[tokio::test]
 async fn a_token_of_a_deleted_channel_is_not_valid_for_a_new_one() {
-    let node = TestNode::dev().await;
+    let node = dev_node().await;
     node.create("news", &no_origin()).await;
     let token = node.viewer_token("news").await;
     let delete = v1::DeleteChannelRequest { name: "channels/news".to_owned(), etag: String::new() };
@@ -414,7 +415,7 @@ async fn a_token_of_a_deleted_channel_is_not_valid_for_a_new_one() {
 
 #[tokio::test]
 async fn a_session_ends_with_its_token_if_the_policy_says_so() {
-    let node = TestNode::dev().await;
+    let node = dev_node().await;
     node.create("news", &no_origin()).await;
     let issue = v1::IssueViewerTokenRequest {
         channel: "channels/news".to_owned(),
@@ -444,7 +445,7 @@ async fn a_session_ends_with_its_token_if_the_policy_says_so() {
 
 #[tokio::test]
 async fn only_a_relay_token_makes_a_relay() {
-    let node = TestNode::dev().await;
+    let node = dev_node().await;
     node.create("news", &origin().await).await;
     let relay = |peer| v1::Open {
         role: v1::PeerRole::Relay.into(),
@@ -477,7 +478,7 @@ async fn only_a_relay_token_makes_a_relay() {
 
 #[tokio::test]
 async fn immutable_fields_are_reported_and_the_rollout_stays_off() {
-    let node = TestNode::start(NodeConfig::dev()).await;
+    let node = dev_node().await;
     node.create("news", &no_origin()).await;
     let update = async |change: fn(&mut v1::Channel)| {
         let mut channel = node.get("news").await;
@@ -528,7 +529,7 @@ async fn the_port_for_other_nodes_gives_no_rights_over_the_api() {
 
 #[tokio::test]
 async fn a_revoked_api_token_ends_its_open_streams() {
-    let node = TestNode::dev().await;
+    let node = dev_node().await;
     node.create("news", &nowhere()).await;
     let token = api_token(&node, "watcher", &["channels:read"], &[]).await;
     let mut watcher = node.channels_as(Bearer::new(&token));
@@ -555,7 +556,7 @@ async fn a_revoked_api_token_ends_its_open_streams() {
 
 #[tokio::test]
 async fn a_revoked_viewer_token_does_not_change_the_channel() {
-    let node = TestNode::dev().await;
+    let node = dev_node().await;
     let made = node.create("news", &nowhere()).await;
     for token in ["one", "two"] {
         let revoke = v1::RevokeViewerTokenRequest {
@@ -572,7 +573,7 @@ async fn a_revoked_viewer_token_does_not_change_the_channel() {
 
 #[tokio::test]
 async fn a_backup_is_refused_by_a_cluster_that_is_in_use() {
-    let node = TestNode::dev().await;
+    let node = dev_node().await;
     node.create("news", &nowhere()).await;
     let mut clusters =
         ClusterServiceClient::with_interceptor(node.transport.clone(), Bearer::new(&node.token));

@@ -1,0 +1,21 @@
+//! The channels that run at this node, with their cells and their signers.
+
+pub mod coordinator;
+pub mod directory;
+mod error;
+mod feature_state;
+mod headcount;
+mod observer;
+mod policy_check;
+pub mod signing;
+mod stream_url;
+mod streams;
+
+pub use error::ChannelError;
+pub(crate) use feature_state::FeatureState;
+pub(crate) use headcount::Headcount;
+pub use observer::Condition;
+pub(crate) use observer::Observer;
+pub use policy_check::check_policy;
+pub use stream_url::StreamUrl;
+pub use streams::{Stream, Streams};

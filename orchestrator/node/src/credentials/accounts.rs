@@ -1,0 +1,227 @@
+//! Everything that decides who may do what, apart from the nodes' keys: API tokens, customers,
+//! issuers of viewer tokens, webhooks, and lists of sites.
+
+use espalier_orchestrator_core::state::{EVENTS_FORMAT, SITES_FORMAT};
+use espalier_orchestrator_core::{ChannelId, SiteList};
+use espalier_token::VerifierKey;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::{ApiToken, ApiTokens, Grant, Scope};
+use crate::secret;
+
+/// A kind of record that the cluster's state stores as encrypted JSON.
+pub trait Account: Serialize + DeserializeOwned {
+    /// What people call it. The names of its records in the state begin with this too.
+    const KIND: &'static str;
+    /// The first format that has all records of this kind.
+    const FORMAT: u32 = EVENTS_FORMAT;
+
+    /// Returns its name, which is unique for its owner.
+    fn name(&self) -> &str;
+
+    /// Returns the customer that it belongs to; `None`: the operator.
+    fn owner(&self) -> Option<&str>;
+
+    /// Returns its name in the cluster's state.
+    fn key(&self) -> String {
+        match self.owner() {
+            Some(customer) => format!("{} {customer}/{}", Self::KIND, self.name()),
+            None => format!("{} {}", Self::KIND, self.name()),
+        }
+    }
+}
+
+/// A user of the cluster with its own channels, API tokens, issuers and webhooks.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Customer {
+    pub name: String,
+    /// The ids of its channels begin with this. No prefix begins with another one.
+    pub prefix: String,
+    pub max_channels: u32,
+    pub max_viewers: u32,
+    pub max_requests_per_second: u32,
+    /// When it was created, in milliseconds since the Unix epoch. This tells its records from those of
+    /// earlier customers. Since format 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub created_ms: Option<u64>,
+}
+
+impl Customer {
+    /// Returns the greatest rights that one of its tokens can have.
+    pub fn grant(&self) -> Grant {
+        let is_for_customers =
+            |scope: &Scope| !matches!(scope, Scope::ClusterRead | Scope::ClusterWrite);
+        Grant {
+            can: Scope::ALL.into_iter().filter(is_for_customers).collect(),
+            channels: vec![format!("{}*", self.prefix)],
+            customer: Some(self.name.clone()),
+        }
+    }
+}
+
+/// A public key that may sign viewer tokens for the channels of its grant.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Issuer {
+    pub name: String,
+    pub public_key_pem: String,
+    pub grant: Grant,
+}
+
+/// A receiver of the events that its grant may see.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Webhook {
+    pub name: String,
+    pub uri: String,
+    /// Patterns of the types of events; empty: all types.
+    pub types: Vec<String>,
+    /// The key of the signatures.
+    #[serde(with = "secret::base64_32")]
+    pub secret: [u8; 32],
+    pub grant: Grant,
+}
+
+impl Account for Customer {
+    const KIND: &'static str = "customer";
+
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn owner(&self) -> Option<&str> {
+        None
+    }
+}
+
+/// The named sites for all channels of a customer, or for those of the operator.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sites {
+    pub customer: Option<String>,
+    pub list: SiteList,
+}
+
+impl Account for Sites {
+    const KIND: &'static str = "site";
+    const FORMAT: u32 = SITES_FORMAT;
+
+    fn name(&self) -> &str {
+        "list"
+    }
+
+    fn owner(&self) -> Option<&str> {
+        self.customer.as_deref()
+    }
+}
+
+/// A record with rights of its own.
+pub trait Granted: Account {
+    fn grant(&self) -> &Grant;
+}
+
+macro_rules! granted {
+    ($($record:ty: $kind:literal),*) => {$(
+        impl Account for $record {
+            const KIND: &'static str = $kind;
+
+            fn name(&self) -> &str {
+                &self.name
+            }
+
+            fn owner(&self) -> Option<&str> {
+                self.grant.customer.as_deref()
+            }
+        }
+
+        impl Granted for $record {
+            fn grant(&self) -> &Grant {
+                &self.grant
+            }
+        }
+    )*};
+}
+
+granted!(ApiToken: "api token", Issuer: "issuer", Webhook: "webhook");
+
+/// The accounts in the cluster's state, and in a backup.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct StoredAccounts {
+    /// The API tokens that were created with the API.
+    pub made: Vec<ApiToken>,
+    /// Hashes of revoked tokens that come from the cluster key file or from `api_tokens_file`.
+    pub revoked: Vec<[u8; 32]>,
+    pub customers: Vec<Customer>,
+    pub issuers: Vec<Issuer>,
+    pub webhooks: Vec<Webhook>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub sites: Vec<Sites>,
+}
+
+/// The accounts that a node accepts at present.
+#[derive(Default)]
+pub struct Accounts {
+    pub stored: StoredAccounts,
+    pub tokens: ApiTokens,
+}
+
+impl Accounts {
+    /// Adds the node's own API tokens to the stored accounts.
+    pub fn new(own: &[ApiToken], mut stored: StoredAccounts) -> Self {
+        // A record may have been created while its customer was being deleted.
+        let customers = &stored.customers;
+        let has_owner = |owner: Option<&str>| {
+            owner.is_none_or(|owner| customers.iter().any(|it| it.name == owner))
+        };
+        stored.made.retain(|it| has_owner(it.owner()));
+        stored.issuers.retain(|it| has_owner(it.owner()));
+        stored.webhooks.retain(|it| has_owner(it.owner()));
+        stored.sites.retain(|it| has_owner(it.owner()));
+        let tokens = ApiTokens::new(own, &stored.revoked, &stored.made);
+        Self { stored, tokens }
+    }
+
+    pub fn customer(&self, name: &str) -> Option<&Customer> {
+        self.stored.customers.iter().find(|it| it.name == name)
+    }
+
+    /// Returns the customer that a channel belongs to, if any.
+    pub fn customer_of(&self, channel: &str) -> Option<&Customer> {
+        let mut customers = self.stored.customers.iter();
+        customers.find(|it| channel.starts_with(&it.prefix))
+    }
+
+    /// Returns the sites of a customer, or those of the operator.
+    pub fn sites(&self, owner: Option<&str>) -> Option<&SiteList> {
+        self.stored.sites.iter().find(|it| it.owner() == owner).map(|it| &it.list)
+    }
+
+    /// Returns the sites that apply to a channel.
+    pub fn sites_of(&self, channel: &ChannelId) -> Option<&SiteList> {
+        self.sites(self.customer_of(channel.as_str()).map(|it| it.name.as_str()))
+    }
+
+    /// Returns the id that the records of a channel's viewers get now.
+    pub fn owner_id(&self, channel: &str) -> u64 {
+        self.customer_of(channel).and_then(|it| it.created_ms).unwrap_or(0)
+    }
+
+    /// Returns the issuers that may sign tokens for a channel, with their keys.
+    pub(crate) fn issuers_of<'a>(
+        &'a self,
+        channel: &'a ChannelId,
+    ) -> impl Iterator<Item = (&'a Issuer, VerifierKey)> {
+        let issuers = self.stored.issuers.iter().filter(|it| it.grant.reaches(channel));
+        issuers
+            .filter_map(|it| Some((it, VerifierKey::from_pem(it.public_key_pem.as_bytes()).ok()?)))
+    }
+
+    /// Whether a token without a customer is limited to some channels, and another such token
+    /// creates other channels.
+    pub(crate) fn shares_cluster(&self, grant: &Grant) -> bool {
+        let is_limited = |it: &Grant| it.customer.is_none() && !it.channels.is_empty();
+        let is_other = |it: &Grant| {
+            is_limited(it) && it.can.contains(&Scope::ChannelsWrite) && !it.is_visible_to(grant)
+        };
+        is_limited(grant) && self.tokens.all().any(|token| is_other(&token.grant))
+    }
+}

@@ -1,0 +1,171 @@
+//! Names the faults that a rehearsal shows, each with the change to make. Pure.
+
+use std::collections::BTreeMap;
+
+use espalier_proto::v1::{self, RehearsalFinding};
+
+use crate::network::{Floor, Network, Site, figures, watched_ms};
+
+/// A tunnel adds at least this to a round trip. Wi-Fi does not add as much to the shortest of many.
+const TUNNEL_MS: u32 = 10;
+/// A connection needs room for so many streams, because players download ahead when they start.
+const STREAMS: u64 = 2;
+/// Stalls are a finding if they take more than one part in so many of the time.
+const STALLED_PART: u64 = 100;
+
+impl<'a> Network<'a> {
+    pub(super) fn findings(&self, bitrate_bps: u64) -> Vec<RehearsalFinding> {
+        let inside = self.floors.keys().filter(|it| it.subnet.is_some());
+        let nearest_ms = inside.filter_map(|it| self.round_trip_ms(it)).min();
+        let vpns: BTreeMap<_, _> =
+            self.floors.keys().filter_map(|it| Some((*it, self.vpn(*it, nearest_ms)?))).collect();
+        let pairs =
+            self.reach.keys().filter(|it| !vpns.contains_key(&it.0) && !vpns.contains_key(&it.1));
+        let floors = self
+            .floors
+            .keys()
+            .filter_map(|it| vpns.get(it).cloned().or_else(|| self.unlisted(*it)));
+        let sites =
+            self.sites.keys().flat_map(|it| [self.exit(*it), self.playback(*it, bitrate_bps)]);
+        sites.flatten().chain(floors).chain(pairs.filter_map(|it| self.blocked(*it))).collect()
+    }
+
+    fn round_trip_ms(&self, floor: &Floor<'a>) -> Option<u32> {
+        self.floors[floor].iter().filter_map(|it| it.round_trip_ms).min()
+    }
+
+    /// A single failure can have other causes, such as a closed laptop, so it counts only without another pair.
+    fn is_blocked(&self, pair @ (one, other): (Floor<'a>, Floor<'a>)) -> bool {
+        let viewers =
+            self.floors[&one].len() + if one == other { 0 } else { self.floors[&other].len() };
+        self.reach
+            .get(&pair)
+            .is_some_and(|it| it.connected == 0 && it.failed > u32::from(viewers > 2))
+    }
+
+    /// A distant branch is far from the node too, but its viewers are close to each other.
+    fn vpn(&self, floor: Floor<'a>, nearest_ms: Option<u32>) -> Option<RehearsalFinding> {
+        let subnet = floor.subnet.filter(|_| !floor.is_off)?;
+        let extra_ms = self.round_trip_ms(&floor).zip(nearest_ms).map_or(0, |it| it.0 - it.1);
+        let (is_far, is_listed) = (extra_ms >= TUNNEL_MS, matches!(floor.site, Site::Named(_)));
+        let further = format!("are {extra_ms} ms further from the node than others");
+        let evidence = match self.reach.get(&(floor, floor)).and_then(|it| it.shortest_ms) {
+            _ if self.is_blocked((floor, floor)) && (is_far || !is_listed) => {
+                "cannot reach each other".to_owned()
+            }
+            Some(apart) if is_far && apart >= extra_ms => {
+                format!("{further}, and {apart} ms from each other")
+            }
+            None if is_far && !is_listed => further,
+            Some(_) | None => return None,
+        };
+        finding(
+            "likely_vpn",
+            &[&subnet],
+            format!("{floor} looks like a VPN: its viewers {evidence}."),
+            format!(
+                "If it is one, add a row such as `VPN,{subnet},Off` to your subnet file, and run `espalier sites import`."
+            ),
+        )
+    }
+
+    fn unlisted(&self, floor: Floor<'a>) -> Option<RehearsalFinding> {
+        let viewers = (floor.site == Site::Unlisted).then(|| self.floors[&floor].len())?;
+        let Some(subnet) = floor.subnet else {
+            return finding(
+                "hidden_addresses",
+                &[],
+                format!(
+                    "The local address of {viewers} of your viewers is unknown, so they have no site and no neighbours."
+                ),
+                "Add your pages to the WebRtcLocalIpsAllowedUrls policy of Chrome and Edge, or run a node inside the company.",
+            );
+        };
+        finding(
+            "unlisted_subnet",
+            &[&subnet],
+            format!("{subnet} has {viewers} of your viewers, and belongs to no site."),
+            "Add it to its office's row in your subnet file, and run `espalier sites import`.",
+        )
+    }
+
+    fn exit(&self, site: Site<'a>) -> Option<RehearsalFinding> {
+        let (Site::Behind(address), true) = (site, self.has_list) else { return None };
+        finding(
+            "unlisted_exit",
+            &[&address],
+            format!(
+                "{} viewers come from {address}, which is not among your exits, so they belong to no site.",
+                self.sites[&site].len()
+            ),
+            format!(
+                "If the address is yours, add `--exit {address}` to the exits of `espalier sites import`."
+            ),
+        )
+    }
+
+    fn blocked(&self, pair @ (one, other): (Floor<'a>, Floor<'a>)) -> Option<RehearsalFinding> {
+        let (from, to) = one.subnet.zip(other.subnet).filter(|_| {
+            one.site == other.site && !one.is_off && !other.is_off && self.is_blocked(pair)
+        })?;
+        let failed = self.reach[&pair].failed;
+        if one == other {
+            return finding(
+                "blocked_udp",
+                &[&from],
+                format!("Viewers in {one} cannot reach each other: 0 of {failed} pairs connected."),
+                "Turn off client isolation, and allow incoming UDP in the computers' firewalls. Otherwise, set this subnet to Leech or Off.",
+            );
+        }
+        finding(
+            "blocked_udp",
+            &[&from, &to],
+            format!(
+                "UDP seems to be blocked between {one} and {other}: 0 of {failed} pairs connected."
+            ),
+            "Allow UDP ports 1024-65535 between them, and UDP to the node's [stun] ports. Otherwise, make them separate sites.",
+        )
+    }
+
+    fn playback(&self, site: Site<'a>, bitrate_bps: u64) -> Option<RehearsalFinding> {
+        let viewers = &self.sites[&site];
+        let v1::RehearsalSite { download_bps, stall_ms, copies, .. } = figures(site, viewers);
+        let rate = |bps: u64| format!("{:.2} Mbit/s", bps as f64 / 1e6);
+        if site != Site::Elsewhere && (1..bitrate_bps * STREAMS).contains(&download_bps) {
+            return finding(
+                "thin_connection",
+                &[&site],
+                format!(
+                    "The connection of {site} is too thin for {}: its fastest download had {}.",
+                    rate(bitrate_bps),
+                    rate(download_bps)
+                ),
+                format!(
+                    "Reserve at least {} on it, or offer a rendition of at most {}.",
+                    rate(bitrate_bps * STREAMS),
+                    rate(download_bps / STREAMS)
+                ),
+            );
+        }
+        let stalled =
+            (stall_ms * STALLED_PART > watched_ms(viewers)).then_some(stall_ms as f64 / 1e3)?;
+        finding(
+            "stalls",
+            &[&site],
+            format!(
+                "Players in {site} would have stalled for {stalled:.1} s in total, with {copies:.1} copies on its connection."
+            ),
+            "Fix the site's other findings first. Then check the load on its connection and on the node, or offer a lower rendition.",
+        )
+    }
+}
+
+fn finding(
+    kind: &str,
+    subjects: &[&dyn ToString],
+    problem: String,
+    change: impl Into<String>,
+) -> Option<RehearsalFinding> {
+    let subjects = subjects.iter().map(|it| it.to_string()).collect();
+    Some(RehearsalFinding { kind: kind.to_owned(), subjects, problem, change: change.into() })
+}

@@ -1,0 +1,60 @@
+//! Writes the titles into the pages, because link previews run no scripts.
+
+use espalier_report_text::html::escaped;
+use espalier_website::{Stream, Website};
+use http::HeaderMap;
+
+use crate::{WebsiteHost, poster_path};
+
+/// The parts of a page that are replaced.
+const TITLE: &str = "<title>Espalier</title>";
+const STREAMS: &str = "<!--streams-->";
+
+impl WebsiteHost {
+    /// Completes the player page for a stream.
+    pub(crate) async fn player_page(&self, page: &str, name: &str) -> String {
+        let about = self.about(name, &HeaderMap::new()).await;
+        let text = |key| about[key].as_str().unwrap_or_default();
+        let image = self.site().zip(about["poster"].as_str());
+        let image = image.map(|(site, path)| format!("https://{}{path}", site.name));
+        let head = head(text("title"), text("description"), &image.unwrap_or_default());
+        let data = about.to_string().replace('<', "\\u003c");
+        let data = format!("<script type=\"application/json\" id=\"about\">{data}</script>");
+        page.replacen(TITLE, &(head + &data), 1)
+    }
+
+    /// Completes the home page. It omits the streams that need a token.
+    pub(crate) fn home_page(&self, page: &str, site: &Website) -> String {
+        let listed = site.streams.iter().filter(|it| !it.is_placeholder());
+        let listed = listed.filter(|it| it.password.is_some() || self.is_public(&it.name));
+        let list = match listed.map(item).collect::<String>().as_str() {
+            "" => "<p>To watch a stream here, you need its link.</p>".to_owned(),
+            items => format!("<ul class=\"streams\">{items}</ul>"),
+        };
+        let page = page.replacen(TITLE, &head(&site.name, "Live streams", ""), 1);
+        page.replacen(STREAMS, &format!("<h1>{}</h1>{list}", site.name), 1)
+    }
+}
+
+fn head(title: &str, description: &str, image: &str) -> String {
+    let tags = [
+        ("name=\"description\"", description),
+        ("name=\"twitter:card\"", if image.is_empty() { "summary" } else { "summary_large_image" }),
+        ("property=\"og:type\"", "website"),
+        ("property=\"og:title\"", title),
+        ("property=\"og:description\"", description),
+        ("property=\"og:image\"", image),
+    ];
+    let tags = tags.into_iter().filter(|it| !it.1.is_empty());
+    let tags = tags.map(|(key, text)| format!("<meta {key} content=\"{}\" />", escaped(text)));
+    format!("<title>{}</title>{}", escaped(title), Vec::from_iter(tags).concat())
+}
+
+fn item(stream: &Stream) -> String {
+    let image = poster_path(stream).map(|path| format!("<img src=\"{path}\" alt=\"\" />"));
+    let (name, image) = (&stream.name, image.unwrap_or_default());
+    let [title, text] = [stream.shown_title(), &stream.description].map(escaped);
+    format!(
+        "<li><a href=\"/watch/{name}\" data-channel=\"{name}\">{image}<h2>{title}</h2><p>{text}</p></a></li>"
+    )
+}

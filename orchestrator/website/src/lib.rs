@@ -1,0 +1,198 @@
+//! What the player page asks of a node, and the website that `espalier setup` has described.
+
+mod html;
+mod management;
+#[cfg(test)]
+mod node_tests;
+mod passwords;
+mod recorder;
+mod recordings;
+mod titles;
+mod uplink;
+mod viewers;
+
+use core::time::Duration;
+use std::collections::HashMap;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+
+use axum::body::Bytes;
+use axum::response::{IntoResponse as _, Response};
+use espalier_orchestrator_api::lookup::StreamHost;
+use espalier_orchestrator_api::privacy::Privacy;
+use espalier_orchestrator_api::services::{ChannelApi, Opaque};
+use espalier_orchestrator_api::{Additions, NodeParts};
+use espalier_orchestrator_node::access::Access;
+use espalier_orchestrator_node::channels::StreamUrl;
+use espalier_orchestrator_node::channels::coordinator::is_origin_full;
+use espalier_orchestrator_node::channels::directory::{Channel, Directory};
+use espalier_orchestrator_node::config::StreamPattern;
+use espalier_orchestrator_node::lock;
+use espalier_orchestrator_node::status::refusal;
+use espalier_website::{Archive, Folder, RECORDINGS, Website};
+use http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use serde_json::Value;
+use tonic::Status;
+use url::Url;
+
+use self::passwords::Guesses;
+use self::uplink::Uplink;
+
+/// How often to look for changes that `espalier setup` has made.
+const RELOAD_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Adds the player page to a node, and the website whose description is in `folder`.
+pub fn install(folder: Option<&Path>, node: &NodeParts<'_>, additions: &mut Additions) {
+    let host = WebsiteHost::new(folder, node);
+    node.spawn(Arc::clone(&host).follow());
+    node.spawn(Arc::clone(&host).keep_recording());
+    additions.viewer_routes.push(host.management_routes());
+    additions.page_routes.extend([titles::routes(&host), host.viewer_routes()]);
+    additions.stream_host = Some(host);
+}
+
+/// Serves the website. A node without one has only the player page.
+pub(crate) struct WebsiteHost {
+    /// Locked while the description is loaded or changed.
+    folder: Option<tokio::sync::Mutex<Folder>>,
+    site: Mutex<Option<Arc<Website>>>,
+    uplink: Mutex<Uplink>,
+    capacity_bps: Option<u64>,
+    pattern: Option<StreamPattern>,
+    directory: Arc<Directory>,
+    access: Arc<Access>,
+    privacy: Arc<Privacy>,
+    api: Opaque<ChannelApi>,
+    guesses: tokio::sync::Mutex<Guesses>,
+    /// The posters that were asked for, so that a crowd shares one copy.
+    posters: tokio::sync::Mutex<HashMap<String, Bytes>>,
+    /// Where viewers reach the website. `None`: nothing is recorded.
+    web_server: Option<Url>,
+    archive: Arc<Archive>,
+    playlists: Mutex<Vec<recordings::Compressed>>,
+    /// Why the recorder's last round has failed.
+    recording_problem: Mutex<Option<String>>,
+}
+
+impl WebsiteHost {
+    fn new(folder: Option<&Path>, node: &NodeParts<'_>) -> Arc<Self> {
+        let config = node.config;
+        let archive = folder.map(|website| {
+            let path = config.data_dir.as_deref().unwrap_or(website).join(RECORDINGS);
+            Archive::open(path, |recording, error| {
+                tracing::error!(recording, %error, "a recording's index cannot be read");
+            })
+        });
+        let folder = folder.map(|path| Folder(path.to_owned()));
+        Arc::new(Self {
+            site: Mutex::new(folder.as_ref().and_then(|it| it.load().ok()?).map(Arc::new)),
+            folder: folder.map(tokio::sync::Mutex::new),
+            uplink: Mutex::default(),
+            capacity_bps: config.limits.origin_capacity_bps,
+            pattern: config.on_demand.patterns.first().cloned(),
+            directory: Arc::clone(node.directory),
+            access: Arc::clone(node.access),
+            privacy: Arc::clone(node.privacy),
+            api: Opaque::new(node.channel_api()),
+            guesses: Default::default(),
+            posters: Default::default(),
+            web_server: config.web_server.as_ref().map(|it| it.url.clone()),
+            archive: Arc::new(archive.unwrap_or_default()),
+            playlists: Mutex::default(),
+            recording_problem: Mutex::default(),
+        })
+    }
+
+    pub(crate) fn site(&self) -> Option<Arc<Website>> {
+        lock(&self.site).clone()
+    }
+
+    /// Follows the description and the uplink. If a description cannot be read, the last one stays in force.
+    pub(crate) async fn follow(self: Arc<Self>) {
+        let mut has_failed = false;
+        while let Some(folder) = &self.folder {
+            let loaded = self.reload(&*folder.lock().await).await;
+            if let (Err(error), false) = (&loaded, has_failed) {
+                tracing::error!(error = error.message(), "the website's settings are not in force");
+            }
+            has_failed = loaded.is_err();
+            let interfaces = std::fs::read_to_string("/proc/net/dev").unwrap_or_default();
+            lock(&self.uplink).sample(&interfaces, tokio::time::Instant::now());
+            tokio::time::sleep(RELOAD_INTERVAL).await;
+        }
+    }
+
+    async fn reload(&self, folder: &Folder) -> Result<(), Status> {
+        let folder = folder.clone();
+        let site = Arc::new(blocking(move || folder.load()).await??.ok_or_else(no_website)?);
+        *lock(&self.site) = Some(Arc::clone(&site));
+        let mut applied = Ok(());
+        for stream in &site.streams {
+            applied = applied.and(Box::pin(self.apply_password(&site, stream)).await);
+        }
+        applied.and(Box::pin(self.apply_recordings(&site)).await)
+    }
+
+    fn url(&self, path: &str) -> Option<Url> {
+        self.web_server.as_ref()?.join(path).ok()
+    }
+
+    /// Returns the URL of the stream behind a link, if its channel is created on demand.
+    pub(crate) fn on_demand_source(&self, name: &str) -> Option<String> {
+        self.pattern
+            .as_ref()
+            .and_then(|pattern| self.described_source(name).or(pattern.address(name)))
+    }
+
+    fn described_source(&self, name: &str) -> Option<String> {
+        let site = self.site()?;
+        Some(site.pattern(site.stream(name)?)?.replace("{name}", name))
+    }
+
+    /// Whether newcomers should get the stream from other viewers.
+    pub(crate) async fn is_full(&self, channel: &Channel) -> bool {
+        self.is_uplink_full() || is_origin_full(channel).await
+    }
+
+    /// Returns the channel behind a link.
+    fn channel(&self, name: &str) -> Option<Arc<Channel>> {
+        self.directory.find(name).ok().or_else(|| {
+            let streams = self.privacy.at(&StreamUrl::parse(&self.on_demand_source(name)?)?, true);
+            self.directory.find(streams.first()?.channel.as_ref()?.as_str()).ok()
+        })
+    }
+}
+
+impl StreamHost for WebsiteHost {
+    fn source(&self, name: &str) -> Option<String> {
+        self.on_demand_source(name)
+    }
+
+    fn ingest_host(&self, name: &str) -> Option<String> {
+        let site = self.site()?;
+        site.stream(name)?.origin.is_none().then(|| site.ingest_host().to_owned())
+    }
+
+    fn is_uplink_full(&self) -> bool {
+        self.capacity_bps.is_some_and(|capacity| lock(&self.uplink).is_full(capacity))
+    }
+}
+
+fn no_website() -> Status {
+    Status::not_found("this node has no website: `espalier setup` makes one")
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Status> {
+    tokio::task::spawn_blocking(work).await.map_err(|_| Status::unavailable("the node is stopping"))
+}
+
+fn json(answer: Result<Value, Status>) -> Response {
+    let headers = [(CONTENT_TYPE, "application/json"), (CACHE_CONTROL, "no-store")];
+    answer.map(|it| (headers, it.to_string())).map_err(|it| refusal(&it)).into_response()
+}
+
+fn poster_path(stream: &espalier_website::Stream) -> Option<String> {
+    stream.poster.as_ref().map(|file| format!("/player/posters/{file}"))
+}

@@ -1,0 +1,213 @@
+//! Serves recordings under `/player/recordings`, and gives each a channel so that its viewers share.
+//!
+//! Invariant: only those who may watch a stream now get the files of its recordings.
+
+use std::io::{self, SeekFrom, Write as _};
+use std::ops::Range;
+use std::sync::{Arc, Weak};
+
+use axum::body::{Body, Bytes};
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse as _, Response};
+use espalier_orchestrator_api::privacy::{admit, has_pass};
+use espalier_orchestrator_node::channels::StreamUrl;
+use espalier_orchestrator_node::clock::time;
+use espalier_orchestrator_node::credentials::AccessError;
+use espalier_orchestrator_node::lock;
+use espalier_orchestrator_node::status::refusal;
+use espalier_settings::{PASSWORD_LABEL, RECORDING_LABEL, WEBSITE_LABEL};
+use espalier_token::{Claims, issue};
+use espalier_website::{Recording, Stream, Website};
+use flate2::write::GzEncoder;
+use futures::StreamExt as _;
+use http::header::{
+    ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_ENCODING, CONTENT_LENGTH,
+    CONTENT_RANGE, CONTENT_TYPE, RANGE, VARY,
+};
+use http::request::Parts;
+use http::{HeaderMap, StatusCode};
+use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt as _, AsyncSeekExt as _};
+use tokio_util::codec::{BytesCodec, FramedRead};
+use tonic::Status;
+
+use crate::{WebsiteHost, blocking};
+
+const PLAYLIST: &str = "application/vnd.apple.mpegurl";
+const READ_BYTES: usize = 64 * 1024;
+
+/// The compressed playlist of a track, for one state of a recording. Each viewer who has rewound reloads
+/// it every few seconds.
+pub(super) struct Compressed {
+    recording: Weak<Recording>,
+    track: usize,
+    bytes: Bytes,
+}
+
+impl WebsiteHost {
+    /// Returns the name of the stream behind a link, which may be that of a recording.
+    pub(super) fn stream_of(&self, name: &str) -> String {
+        self.archive.get(name).map_or_else(|| name.to_owned(), |it| it.stream.clone())
+    }
+
+    /// Describes a recording to a caller who may watch its stream. The token is the caller's own, for
+    /// the recording's channel.
+    pub(super) fn for_viewer(&self, recording: &Recording, headers: &HeaderMap) -> Value {
+        let shown = self.access.claims(headers, false).ok();
+        let token = shown.filter(|it| it.channel == recording.stream).and_then(|shown| {
+            let new = Claims::new(&recording.id, time(), Default::default());
+            let claims = Claims { id: shown.id, expires_at: shown.expires_at, ..new };
+            issue(&self.access.keys.borrow().issuer, &claims).ok()
+        });
+        json!({
+            "channel": recording.id,
+            "source": self.url(&recording.path("index.m3u8")).map(String::from),
+            "token": token,
+            "started_ms": recording.started_ms,
+            "duration_ms": recording.duration_ms(),
+            "has_ended": recording.has_ended,
+        })
+    }
+
+    /// Gives each recording a channel that is as private as its stream's, and deletes those of deleted ones.
+    pub(super) async fn apply_recordings(&self, site: &Website) -> Result<(), Status> {
+        for recording in self.archive.all() {
+            let source = self.url(&recording.path("index.m3u8")).map(String::from);
+            let Some((stream, source)) = site.stream(&recording.stream).zip(source) else {
+                continue;
+            };
+            let password = stream.password.as_ref().map(|it| (PASSWORD_LABEL, it.id()));
+            let labels =
+                [(WEBSITE_LABEL, ""), (RECORDING_LABEL, &stream.name)].into_iter().chain(password);
+            let labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+            let is_public = self.is_open(site, stream);
+            let is_current = self.directory.find(&recording.id).is_ok_and(|channel| {
+                let known = channel.record.borrow();
+                known.labels.get(PASSWORD_LABEL).map(String::as_str) == password.map(|it| it.1)
+                    && known.origin_uri == source
+                    && known.policy.public() == is_public
+            });
+            if !is_current {
+                self.set_channel(&recording.id, stream, source, labels, is_public).await?;
+            }
+        }
+        for channel in self.directory.all() {
+            let is_recording = channel.record.borrow().labels.contains_key(RECORDING_LABEL);
+            if is_recording && self.archive.get(channel.id.as_str()).is_none() {
+                let node = self.access.this_node();
+                let event = node.event_in("channel.deleted", "deleted the recording", &channel.id);
+                self.directory.delete(&channel.id, "", event).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether everybody may read a stream's media. A private channel of any name prevents that.
+    fn is_open(&self, site: &Website, stream: &Stream) -> bool {
+        let url = StreamUrl::parse(&site.source(stream));
+        stream.password.is_none()
+            && self.is_public(&stream.name)
+            && url.is_some_and(|it| self.privacy.at(&it, false).is_empty())
+    }
+
+    async fn serve(&self, id: &str, file: &str, head: &Parts) -> Result<Response, Status> {
+        let (site, recording) = self.site().zip(self.archive.get(id)).ok_or_else(not_found)?;
+        let stream = site.stream(&recording.stream).ok_or_else(not_found)?;
+        let mut cookie = None;
+        if !self.is_open(&site, stream) && !has_pass(&self.access.key, &head.headers) {
+            let channel = self.directory.find(&stream.name).map_err(|_| AccessError::NotPublic)?;
+            let url = self.url(&head.uri.to_string()).ok_or_else(not_found)?;
+            cookie = admit(&self.access, &channel, Some(id), &url, &head.headers)?;
+        }
+        let header = |name| head.headers.get(name).and_then(|it| it.to_str().ok()).unwrap_or("");
+        let answer = if file == "index.m3u8" {
+            Some(([(CONTENT_TYPE, PLAYLIST)], recording.master.clone()).into_response())
+        } else if let Some(Ok(track)) = file.strip_suffix("/index.m3u8").map(str::parse) {
+            self.track_playlist(&recording, track, header(ACCEPT_ENCODING).contains("gzip"))
+        } else if file == "download" {
+            Some(self.download(recording))
+        } else {
+            self.segment(&recording, file, header(RANGE)).await
+        };
+        let cookie = cookie.map(|it| [(http::header::SET_COOKIE, it)]);
+        // No shared cache may keep a file, because the stream can get a password later.
+        Ok((cookie, [(CACHE_CONTROL, "private, no-cache")], answer.ok_or_else(not_found)?)
+            .into_response())
+    }
+
+    fn track_playlist(&self, shown: &Arc<Recording>, track: usize, gzip: bool) -> Option<Response> {
+        let headers = [(CONTENT_TYPE, PLAYLIST), (VARY, "accept-encoding")];
+        if !gzip {
+            return Some((headers, shown.playlist(track, &start_time(shown))?).into_response());
+        }
+        let (recording, mut known) = (Arc::downgrade(shown), lock(&self.playlists));
+        let is_wanted = |it: &&Compressed| it.track == track && it.recording.ptr_eq(&recording);
+        let bytes = match known.iter().find(is_wanted) {
+            Some(found) => found.bytes.clone(),
+            None => {
+                let mut encoder = GzEncoder::new(Vec::new(), Default::default());
+                encoder.write_all(shown.playlist(track, &start_time(shown))?.as_bytes()).ok()?;
+                let bytes = Bytes::from(encoder.finish().ok()?);
+                known.retain(|it| it.recording.strong_count() > 0);
+                known.push(Compressed { recording, track, bytes: bytes.clone() });
+                bytes
+            }
+        };
+        Some((headers, [(CONTENT_ENCODING, "gzip")], bytes).into_response())
+    }
+
+    async fn segment(&self, recording: &Recording, name: &str, range: &str) -> Option<Response> {
+        let path =
+            recording.is_media(name).then(|| self.archive.folder(&recording.id).0.join(name));
+        let mut file = tokio::fs::File::open(path?).await.ok()?;
+        let length = file.metadata().await.ok()?.len();
+        let range = byte_range(range, length);
+        let Range { start, end } = range.clone().unwrap_or(0..length);
+        file.seek(SeekFrom::Start(start)).await.ok()?;
+        let body = FramedRead::with_capacity(file.take(end - start), BytesCodec::new(), READ_BYTES);
+        let status = if range.is_some() { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK };
+        let range = range.map(|_| [(CONTENT_RANGE, format!("bytes {start}-{}/{length}", end - 1))]);
+        let headers = [media_type(recording), (CONTENT_LENGTH, (end - start).to_string())];
+        Some((status, range, headers, Body::from_stream(body)).into_response())
+    }
+
+    fn download(&self, recording: Arc<Recording>) -> Response {
+        let time = start_time(&recording).replace(':', "");
+        let name = format!("{}-{time:.17}Z.{}", recording.stream, recording.extension());
+        let attachment = (CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\""));
+        let (headers, archive) = ([media_type(&recording), attachment], Arc::clone(&self.archive));
+        let pieces = std::iter::once(None).chain((0..recording.segments()).map(Some));
+        let pieces = futures::stream::iter(pieces).then(move |piece| {
+            let (archive, recording) = (Arc::clone(&archive), Arc::clone(&recording));
+            blocking(move || archive.download(&recording, piece))
+        });
+        (headers, Body::from_stream(pieces.map(|it| it.map_err(io::Error::other)?))).into_response()
+    }
+}
+
+pub(super) async fn file(
+    State(host): State<Arc<WebsiteHost>>,
+    Path((id, file)): Path<(String, String)>,
+    head: Parts,
+) -> Response {
+    host.serve(&id, &file, &head).await.map_err(|it| refusal(&it)).into_response()
+}
+
+pub(super) fn not_found() -> Status {
+    Status::not_found("there is no such recording or file")
+}
+
+fn media_type(recording: &Recording) -> (http::HeaderName, String) {
+    (CONTENT_TYPE, if recording.is_mp4 { "video/mp4" } else { "video/mp2t" }.to_owned())
+}
+
+fn start_time(recording: &Recording) -> String {
+    prost_types::Timestamp { seconds: recording.started_ms / 1_000, nanos: 0 }.to_string()
+}
+
+/// Reads a `Range` header as peers send it. Any other gets the whole file, as RFC 9110 permits.
+fn byte_range(header: &str, length: u64) -> Option<Range<u64>> {
+    let (first, last) = header.strip_prefix("bytes=")?.split_once('-')?;
+    let last = if last.is_empty() { length } else { last.parse().ok()? };
+    Some(first.parse().ok()?..last.saturating_add(1).min(length)).filter(|it| !it.is_empty())
+}

@@ -1,0 +1,38 @@
+//! The pages that name streams: the player page, and the list of a website's streams.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::{Path, State};
+use axum::response::Response;
+use axum::routing::get;
+use espalier_orchestrator_api::pages::{DASHBOARD, EMBED, PLAYER, Pages};
+use http::header::HOST;
+use http::request::Parts;
+
+use crate::WebsiteHost;
+
+/// Returns the routes of the pages that name streams.
+pub(crate) fn routes(website: &Arc<WebsiteHost>) -> Router {
+    let player = |pages: &'static Pages| {
+        get(move |host: State<Arc<WebsiteHost>>, Path(name): Path<String>| async move {
+            pages.written(
+                host.player_page(&pages.text("index.html"), name.trim_end_matches('/')).await,
+            )
+        })
+    };
+    Router::new()
+        .route("/", get(home))
+        .route("/embed/{*channel}", player(&EMBED))
+        .route("/watch/{*channel}", player(&PLAYER))
+        .with_state(Arc::clone(website))
+}
+
+/// Lists the streams under a website's name. Under any other name, this is the dashboard.
+async fn home(State(website): State<Arc<WebsiteHost>>, head: Parts) -> Response {
+    let host = head.uri.host().or_else(|| head.headers.get(HOST)?.to_str().ok()?.split(':').next());
+    match website.site().filter(|site| host.is_some_and(|it| it.eq_ignore_ascii_case(&site.name))) {
+        Some(site) => PLAYER.written(website.home_page(&PLAYER.text("home.html"), &site)),
+        None => DASHBOARD.page(&head.headers),
+    }
+}

@@ -1,0 +1,139 @@
+//! The routes under `/player` with which the player page learns about its stream.
+
+use core::time::Duration;
+use std::sync::{Arc, Mutex};
+
+use axum::Router;
+use axum::extract::{DefaultBodyLimit, Path, State};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::{get, post};
+use espalier_orchestrator_node::access::ClientAddress;
+use espalier_orchestrator_node::channels::directory::{Channel, User};
+use espalier_orchestrator_node::lock;
+use espalier_signer::OriginState;
+use http::header::{CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
+use http::request::Parts;
+use http::{HeaderMap, StatusCode};
+use serde_json::{Value, json};
+use tokio::time::Instant;
+use tower_http::cors::{AllowHeaders, CorsLayer};
+
+use crate::{WebsiteHost, blocking, json, poster_path, recordings};
+
+impl WebsiteHost {
+    pub(crate) fn viewer_routes(self: &Arc<Self>) -> Router {
+        let cors = CorsLayer::permissive().allow_headers(AllowHeaders::mirror_request());
+        Router::new()
+            .route("/player/state", post(state))
+            .route("/player/login", post(log_in).layer(DefaultBodyLimit::max(4_096)))
+            .route("/player/posters/{file}", get(poster))
+            .route("/player/recordings/{id}/{*file}", get(recordings::file).layer(cors))
+            .with_state(Arc::clone(self))
+    }
+
+    /// Returns the channel behind a link, if the caller may watch it.
+    fn admitted(&self, name: &str, headers: &HeaderMap) -> Option<Arc<Channel>> {
+        self.channel(name).filter(|channel| {
+            let record = channel.record.borrow();
+            // Like its session, a page goes on after its token has expired.
+            let claims = || self.access.claims(headers, true);
+            record.policy.public()
+                || claims().is_ok_and(|it| it.channel == name && record.admit(&it, None).is_ok())
+        })
+    }
+
+    /// Whether everybody may watch. A private channel and one that does not exist look the same.
+    pub(super) fn is_public(&self, name: &str) -> bool {
+        match self.channel(name) {
+            Some(channel) => channel.record.borrow().policy.public(),
+            None => self.on_demand_source(name).is_some(),
+        }
+    }
+
+    /// Returns what the caller may know about a stream or a recording.
+    pub(super) async fn about(&self, link: &str, headers: &HeaderMap) -> Value {
+        let replay = self.archive.get(link);
+        let name = replay.as_ref().map_or(link, |it| &it.stream);
+        let (site, channel) = (self.site(), self.admitted(name, headers));
+        let stream = site.as_ref().and_then(|it| it.stream(name));
+        let access = match stream.and_then(|it| it.password.as_ref()) {
+            Some(_) => "password",
+            None if self.is_public(name) => "public",
+            None => "token",
+        };
+        let stream = stream.filter(|_| access != "token" || channel.is_some());
+        let listed = self.channel(name).filter(|_| stream.is_some() || channel.is_some());
+        let shares = site.as_ref().is_some_and(|it| it.shares_by_default);
+        let is_admitted = access == "public" || channel.is_some();
+        let title = stream.map(|it| replay.as_ref().map_or(it.shown_title(), |old| &old.title));
+        let recording = replay.clone().or_else(|| self.running(name)).filter(|_| is_admitted);
+        json!({
+            "stream": name,
+            "recording": recording.map(|it| self.for_viewer(&it, headers)),
+            "title": title.unwrap_or(name),
+            "description": stream.map_or("", |it| &it.description),
+            "poster": stream.and_then(poster_path),
+            "sharing": if shares { "default" } else { "ask" },
+            "access": access,
+            "admitted": is_admitted,
+            "viewers": channel.as_ref().filter(|_| replay.is_none()).map(|it| it.viewers()),
+            "origin_full": if let Some(it) = &channel { self.is_full(it).await } else { false },
+            "last_live_seconds": listed.as_deref().and_then(seconds_since_live),
+        })
+    }
+}
+
+/// When a page last found a channel's stream on the air.
+#[derive(Default)]
+struct LastLive(Mutex<Option<Instant>>);
+
+fn seconds_since_live(channel: &Channel) -> Option<u64> {
+    channel.demand.note(User::Watcher);
+    let mut last_live = lock(&channel.features.get::<LastLive>().0);
+    if channel.signer.status().origin.state == OriginState::Live {
+        *last_live = Some(Instant::now());
+    }
+    last_live.map(|at| at.elapsed().as_secs())
+}
+
+fn parameter(head: &Parts, name: &str) -> Option<String> {
+    let mut pairs = url::form_urlencoded::parse(head.uri.query()?.as_bytes());
+    pairs.find(|it| it.0 == name).map(|it| it.1.into_owned())
+}
+
+async fn state(State(host): State<Arc<WebsiteHost>>, head: Parts) -> Response {
+    let name = parameter(&head, "channel").unwrap_or_default();
+    if let Some((channel, viewer)) =
+        host.admitted(&name, &head.headers).zip(parameter(&head, "viewer"))
+    {
+        let network = ClientAddress::of(&head.extensions).network();
+        lock(&channel.headcount).note(network, viewer, Duration::ZERO);
+    }
+    json(Ok(host.about(&name, &head.headers).await))
+}
+
+async fn log_in(State(host): State<Arc<WebsiteHost>>, head: Parts, guess: String) -> Response {
+    let name = host.stream_of(&parameter(&head, "channel").unwrap_or_default());
+    let token = host.log_in(&name, ClientAddress::of(&head.extensions), guess).await;
+    json(token.map(|token| json!({ "token": token })))
+}
+
+async fn poster(State(host): State<Arc<WebsiteHost>>, Path(file): Path<String>) -> Response {
+    let read = async {
+        let site = host.site().filter(|it| it.has_poster(&file))?;
+        let mut posters = host.posters.lock().await;
+        if !posters.contains_key(&file) {
+            let path = host.folder.as_ref()?.lock().await.0.join(&file);
+            posters.retain(|it, _| site.has_poster(it));
+            posters.insert(file.clone(), blocking(|| std::fs::read(path)).await.ok()?.ok()?.into());
+        }
+        posters.get(&file).cloned()
+    };
+    let kind = format!("image/{}", file.rsplit('.').next().unwrap_or_default());
+    let headers = [
+        (CONTENT_TYPE, kind.as_str()),
+        (CACHE_CONTROL, "public, max-age=31536000, immutable"),
+        (X_CONTENT_TYPE_OPTIONS, "nosniff"),
+    ];
+    read.await.map(|bytes| (headers, bytes)).ok_or(StatusCode::NOT_FOUND).into_response()
+}
