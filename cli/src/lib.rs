@@ -9,6 +9,7 @@ mod auth;
 mod channel;
 mod check;
 mod cluster;
+mod command;
 mod connection;
 mod customer;
 mod demo;
@@ -29,9 +30,9 @@ mod token;
 mod topology;
 mod webhook;
 
-pub use args::Args;
+pub use command::Args;
 
-use args::Command;
+use command::Command;
 use espalier_process::Failure;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};

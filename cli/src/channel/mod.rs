@@ -7,6 +7,7 @@ mod check;
 mod plan;
 mod policy_record;
 mod record;
+mod view;
 mod watch;
 mod why;
 

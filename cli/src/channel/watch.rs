@@ -11,11 +11,11 @@ use tokio::sync::watch;
 use crate::args::ChannelArgs;
 use crate::channel::changes::changes;
 use crate::channel::record::ChannelRecord;
+use crate::channel::view::{self, ChannelPicture};
 use crate::channel::{follow_topology, resource};
 use crate::connection::{Answer as _, Connection};
 use crate::output;
 use crate::status;
-use crate::terminal::channel_view::{self, ChannelPicture};
 use crate::terminal::live_view;
 use crate::topology::Topology;
 
@@ -90,7 +90,7 @@ async fn on_screen(connection: Connection, picture: ChannelPicture) -> Result<()
         tokio::spawn(follow_channel(connection, publish)),
     ];
     let end = shutdown().map(|_| ());
-    let outcome = live_view(&mut picture, channel_view::draw, end, || Ok(())).await;
+    let outcome = live_view(&mut picture, view::draw, end, || Ok(())).await;
     for follower in followers {
         follower.abort();
     }

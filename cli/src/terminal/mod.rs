@@ -6,7 +6,6 @@
 //! Pure functions draw the view from a picture. The code that controls the terminal knows nothing
 //! about channels.
 
-pub(crate) mod channel_view;
 mod keys;
 mod live_view;
 pub(crate) mod tree_table;

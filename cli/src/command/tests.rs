@@ -1,6 +1,7 @@
 //! Tests of the arguments.
 
 use super::*;
+use crate::args::*;
 use clap::CommandFactory;
 
 #[test]

@@ -6,8 +6,8 @@ use ratatui::style::{Color, Style, Stylize};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::Paragraph;
 
-use super::tree_table;
 use crate::channel::ChannelRecord;
+use crate::terminal::tree_table;
 use crate::topology::{Topology, count};
 
 /// The state of a channel at one moment.
