@@ -20,13 +20,15 @@ use crate::config::AgentConfig;
 use crate::disk::DiskHandle;
 use crate::endpoint::EndpointError;
 use crate::endpoints::Endpoints;
-use crate::engine_task::{EngineHandle, EngineTask, Inputs, Outputs};
+use crate::engine_handle::EngineHandle;
+use crate::engine_task::{EngineTask, Inputs, Outputs};
 use crate::feed::{Feed, FeedPlan};
+use crate::identity::{Identity, Milestones};
 use crate::links::Links;
 use crate::port::PortLink;
 use crate::proxy::{self, Proxy, Tree};
 use crate::session::{Session, SessionEnd, SessionRequest};
-use crate::stats::{self, Identity, Milestones};
+use crate::stats;
 use crate::store::Store;
 use crate::transport::{SharedPort, Transport};
 

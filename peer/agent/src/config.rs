@@ -5,11 +5,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use espalier_protocol::{PeerId, PeerProfile, PeerRole};
+use tokio::sync::watch;
 
-use crate::app::AppSession;
 use crate::cdn::TrustedOrigin;
 use crate::port::PublicPort;
+use crate::proxy::Proxy;
 use crate::transport::TransportConfig;
 
 /// The upload in bit/s that a contributor offers if its line is not known.
@@ -53,11 +55,31 @@ pub struct AgentConfig {
     /// A port through which viewers behind hard NATs reach this peer.
     pub port: Option<PublicPort>,
     /// Set if a relay keeps the stream on disk.
-    pub disk: Option<crate::DiskConfig>,
+    pub disk: Option<DiskConfig>,
     /// How long to try to attach for the first time. Once attached, the peer never gives up.
     pub first_contact: Duration,
     /// Set if the peer is part of an [app](crate::app), which can play without it.
     pub app: Option<Arc<AppSession>>,
+}
+
+/// What a relay keeps, and where.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DiskConfig {
+    /// A directory for this channel alone.
+    pub directory: PathBuf,
+    /// How much of the stream to keep.
+    pub keep: Duration,
+    /// The maximum size of all files.
+    pub max_bytes: u64,
+}
+
+/// What the successive agents of an app share.
+#[derive(Debug)]
+pub struct AppSession {
+    pub(crate) is_measured: bool,
+    /// Proves that the peer's id is its own, if the last agent could not say that it left.
+    pub(crate) ticket: watch::Sender<Bytes>,
+    pub(crate) proxy: Arc<Proxy>,
 }
 
 impl AgentConfig {

@@ -18,10 +18,10 @@ use tokio_util::sync::CancellationToken;
 use crate::cdn::Cdn;
 use crate::disk::DiskHandle;
 use crate::feed::{FeedPlan, time_shift};
+use crate::identity::Milestones;
 use crate::links::{Links, Outcome};
 use crate::proxy::Proxy;
 use crate::session::{SessionEvent, SessionRequest};
-use crate::stats::Milestones;
 use crate::store::Store;
 use crate::translate;
 use crate::transport::TransportEvent;
@@ -34,30 +34,6 @@ const TIMER_ACCURACY: Duration = Duration::from_millis(if cfg!(windows) { 17 } e
 
 /// How long sending the last frames may take.
 const GOODBYE: Duration = Duration::from_millis(300);
-
-/// Lets other tasks send events to the engine and read its state.
-#[derive(Debug, Clone)]
-pub(crate) struct EngineHandle {
-    pub(crate) events: mpsc::Sender<Event>,
-    pub(crate) queries: mpsc::Sender<oneshot::Sender<Snapshot>>,
-}
-
-impl EngineHandle {
-    /// Sends an event to the engine, or drops it if the channel is full. Only for events that the
-    /// player will cause again.
-    pub(crate) fn tell(&self, event: Event) {
-        if let Err(error) = self.events.try_send(event) {
-            tracing::warn!(%error, "an event for the engine was dropped");
-        }
-    }
-
-    /// Returns the engine's current state, or `None` if its task has ended.
-    pub(crate) async fn snapshot(&self) -> Option<Snapshot> {
-        let (answer, asked) = oneshot::channel();
-        self.queries.send(answer).await.ok()?;
-        asked.await.ok()
-    }
-}
 
 /// The channels that the task receives from.
 #[derive(Debug)]

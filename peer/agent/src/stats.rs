@@ -21,25 +21,6 @@ use crate::proxy::{Proxy, Tree};
 use crate::store::{CompletedObject, Store};
 use crate::whole_ms;
 
-/// What the statistics say about the peer itself.
-#[derive(Debug)]
-pub(crate) struct Identity {
-    pub(crate) peer: PeerId,
-    pub(crate) channel: String,
-    pub(crate) role: PeerRole,
-    pub(crate) started: Instant,
-    pub(crate) milestones: Arc<Milestones>,
-}
-
-/// When the steps of a peer's start were first reached, and whether it is attached now.
-#[derive(Debug, Default)]
-pub(crate) struct Milestones {
-    pub(crate) session_open: OnceLock<Duration>,
-    /// A listed segment is complete, so that a player can start.
-    pub(crate) playable: OnceLock<Duration>,
-    pub(crate) attached: watch::Sender<bool>,
-}
-
 /// Creates the routes `/stats`, `/metrics` and `/healthz`.
 pub(crate) fn router(proxy: &Arc<Proxy>, tree: &Arc<Tree>) -> Router {
     let route = |kind: &'static str, render: fn(&Tree, &Snapshot) -> String| {

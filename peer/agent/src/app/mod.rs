@@ -21,6 +21,7 @@ use self::membership::Membership;
 use self::playback::Playback;
 pub use self::playback::PlayerState;
 use crate::agent::listen;
+use crate::config::AppSession;
 use crate::endpoints::Endpoints;
 use crate::proxy::Proxy;
 use crate::{AgentConfig, PeerProfile, StartError};
@@ -80,15 +81,6 @@ pub struct Statistics {
     pub children: u64,
     /// Whether it has a session at a node.
     pub is_in_tree: bool,
-}
-
-/// What the successive agents of an app share.
-#[derive(Debug)]
-pub struct AppSession {
-    pub(crate) is_measured: bool,
-    /// Proves that the peer's id is its own, if the last agent could not say that it left.
-    pub(crate) ticket: watch::Sender<Bytes>,
-    pub(crate) proxy: Arc<Proxy>,
 }
 
 /// What the tasks share.

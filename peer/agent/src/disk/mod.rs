@@ -19,6 +19,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
 use self::files::{Files, is_signed};
+use crate::config::DiskConfig;
 use crate::feed::{Feed, FeedPlan, time_shift};
 use crate::proxy::{Proxy, Tree};
 
@@ -26,17 +27,6 @@ use crate::proxy::{Proxy, Tree};
 const MAX_RESTORES: usize = 256;
 /// How long the download of a segment may take.
 const DOWNLOAD: Duration = Duration::from_secs(60);
-
-/// What a relay keeps, and where.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DiskConfig {
-    /// A directory for this channel alone.
-    pub directory: PathBuf,
-    /// How much of the stream to keep.
-    pub keep: Duration,
-    /// The maximum size of all files.
-    pub max_bytes: u64,
-}
 
 /// The engine's side of the cache.
 #[derive(Debug)]

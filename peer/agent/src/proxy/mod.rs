@@ -54,7 +54,7 @@ pub(crate) use self::routes::{allow_all_origins, router};
 pub(crate) use self::tree::Tree;
 use self::urls::Urls;
 use crate::cdn::CdnClient;
-use crate::{AgentConfig, StartError};
+use crate::config::AgentConfig;
 
 #[derive(Debug)]
 pub(crate) struct Proxy {
@@ -125,7 +125,7 @@ impl Asked {
 }
 
 impl Proxy {
-    pub(crate) fn new(config: &AgentConfig, is_app: bool) -> Result<Arc<Self>, StartError> {
+    pub(crate) fn new(config: &AgentConfig, is_app: bool) -> reqwest::Result<Arc<Self>> {
         let client = CdnClient::new((!is_app).then_some(config.peer))?;
         client.set_credentials(config);
         Ok(Arc::new(Self {

@@ -15,8 +15,8 @@ use super::matcher::Verdict;
 use super::media::Wanted;
 use super::transfer::Source;
 use super::{Proxy, State};
-use crate::engine_task::EngineHandle;
-use crate::stats::Identity;
+use crate::engine_handle::EngineHandle;
+use crate::identity::Identity;
 use crate::store::Store;
 
 /// How often demand is reviewed without a request.
