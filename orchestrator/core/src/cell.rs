@@ -30,7 +30,6 @@ pub(crate) mod potential;
 mod rebuild;
 mod reports;
 pub(crate) mod summary;
-pub(crate) mod suspects;
 pub(crate) mod view;
 pub(crate) mod what_if;
 
@@ -50,11 +49,11 @@ use crate::cell::dispatch::Dispatch;
 use crate::cell::events::CellEvent;
 use crate::cell::potential::PossibleOffload;
 use crate::cell::summary::Summary;
-use crate::cell::suspects::Suspects;
-use crate::cell::view::{ExceededBudget, Finding, NodeView, Suspect};
+use crate::cell::view::{Finding, NodeView};
 use crate::planner::Forest;
+use crate::planner::cdn::ExceededBudget;
 use crate::planner::changes::ChangedSource;
-use crate::state::{Accusation, TrackRecord, millis};
+use crate::state::{Accusation, Suspect, Suspects, TrackRecord, millis};
 
 /// The interval at which unfinished work is tried again.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,4 +1,4 @@
-//! The orchestrator's engines and its replicated state, as pure and deterministic code.
+//! The orchestrator's engines, as pure and deterministic code.
 //!
 //! | engine | what it decides | instances at a node |
 //! |---|---|---|
@@ -24,34 +24,37 @@ pub mod channel;
 pub mod gateway;
 pub mod owner;
 mod planner;
-mod policy;
-mod site_list;
 pub mod standalone;
-pub mod state;
 pub mod stream;
 
 pub use cell::CellEngine;
 pub use cell::audience::Audience;
 pub use cell::census::{Census, Counts, PlayerStates, Quartiles, SiteFigures};
-pub use cell::commands::{Alarm, CellCommand, GuestLimit};
-pub use cell::events::{CellEvent, TrackInfo};
+pub use cell::commands::{Alarm, CellCommand};
+pub use cell::events::CellEvent;
 pub use cell::history::{History, Sample};
 pub use cell::potential::{LossReason, OffloadLoss, PossibleOffload};
-pub use cell::summary::{BudgetUse, Summary};
-pub use cell::view::{ExceededBudget, Finding, NodeState, NodeView, Suspect};
+pub use cell::summary::Summary;
+pub use cell::view::{Finding, NodeState, NodeView};
 pub use cell::what_if::{PlanFigures, WhatIf, plan_audience, what_if};
+pub use espalier_orchestrator_state as state;
 pub use espalier_protocol::{
     Assignment, CdnLease, CellId, ChannelId, ChildAssignment, ClientKind, DeviceClass, Generation,
     HeldEdge, IdError, LinkReport, LinkState, Locality, NatClass, NodeId, PeerId, PeerProfile,
     PeerReport, PeerRole, SessionOpened, ShardId, Source, SourceReport, SourceState,
     TrackAssignment, TrackIndex, TrackName, region_from, region_name,
 };
+pub use planner::cdn::BudgetUse;
+pub use planner::cdn::ExceededBudget;
 pub use planner::changes::{ChangedSource, Reason};
-pub use policy::{
+pub use planner::guests::GuestLimit;
+pub use planner::tracks::TrackInfo;
+pub use state::Suspect;
+pub use state::{
     Policy, PolicyDraft, PolicyError, PolicyMistake, Privacy, RegionBudget, SealedPolicy, Share,
     SiteRule, SiteTable,
 };
-pub use site_list::{SiteList, SiteMode, SiteSubnet};
+pub use state::{SiteList, SiteMode, SiteSubnet};
 
 #[cfg(test)]
 mod tests;

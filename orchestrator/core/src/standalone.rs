@@ -17,15 +17,15 @@ use core::time::Duration;
 use espalier_protocol::{PeerId, PeerProfile, PeerRole, TrackName};
 use twox_hash::XxHash3_64;
 
-use crate::cell::events::TrackInfo;
 use crate::cell::potential::PossibleOffload;
 use crate::cell::view::Finding;
 use crate::planner::Forest;
 use crate::planner::records::{Node, NodeRef, NodeSource, Session};
+use crate::planner::tracks::TrackInfo;
 use crate::planner::tree::Tree;
-use crate::policy::Policy;
+use crate::state::Policy;
 
-pub use crate::cell::absences::MAX_REMOVED_PER_EVENT;
+pub use crate::planner::members::MAX_REMOVED_PER_EVENT;
 pub use crate::planner::records::PeerRef as PeerSlot;
 pub use crate::planner::tree::TreeKey as TreeId;
 

@@ -6,13 +6,13 @@
 //! does not always count as absent: see
 //! [`CellEvent::AbsenceCounts`](crate::CellEvent::AbsenceCounts).
 
-use espalier_protocol::PeerId;
-
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The most peers that are presumed gone in one event.
-pub const MAX_REMOVED_PER_EVENT: usize = 16;
+use espalier_protocol::PeerId;
+
+use crate::planner::members::MAX_REMOVED_PER_EVENT;
+
 /// The shortest time for which an absent peer keeps its place.
 const MIN_GRACE: Duration = Duration::from_secs(10);
 /// The number of sessions that gateways are assumed to accept per second.

@@ -2,7 +2,8 @@
 
 use espalier_protocol::{Assignment, PeerId};
 
-use crate::cell::view::ExceededBudget;
+use crate::planner::cdn::ExceededBudget;
+use crate::planner::guests::GuestLimit;
 use crate::state::Entry;
 
 /// A command for the shell. The shell executes commands in the order in which it polls them.
@@ -67,13 +68,4 @@ pub enum Alarm {
         /// True: a neighbour reported it dead. False: its session did not return in time.
         reported: bool,
     },
-}
-
-/// A limit on the guests of one network.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum GuestLimit {
-    /// They have met so many other networks lately that they get no children from further ones.
-    Contacts,
-    /// They are so many that further ones share only with each other.
-    Linked,
 }

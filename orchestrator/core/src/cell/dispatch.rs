@@ -9,11 +9,10 @@
 //! Only a digest of the last content is kept. The content itself can be computed from the current
 //! plan, unless an uncommitted entry changes it; that entry then sends the new content.
 
-use espalier_protocol::{Assignment, Generation, PeerId, Source, TrackAssignment, TrackName};
-
 use core::hash::{Hash as _, Hasher};
 use std::collections::{BTreeMap, VecDeque};
 
+use espalier_protocol::{Assignment, Generation, PeerId, Source, TrackAssignment, TrackName};
 use twox_hash::XxHash3_64;
 
 /// Returns a digest of everything that the peer must be sent when it changes. The generation is not

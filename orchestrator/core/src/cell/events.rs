@@ -5,7 +5,9 @@ use espalier_protocol::{
     TrackIndex, TrackName,
 };
 
-use crate::policy::Policy;
+use crate::planner::tracks::TrackInfo;
+use crate::state::Policy;
+use crate::stream::PeerUpdate;
 
 /// An event that the shell passes to the engine.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -98,18 +100,15 @@ pub enum CellEvent {
     Tick,
 }
 
-/// A track of the channel.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TrackInfo {
-    /// The track's number.
-    pub index: TrackIndex,
-    /// The track's name.
-    pub name: TrackName,
-    /// Payload rate in bit/s; 0: not measured yet.
-    pub rate_bps: u64,
-    /// Whether a peer that names no tracks gets this one.
-    pub default: bool,
-    /// Whether the track is a rendition. A viewer plays one rendition at a time, and may be given
-    /// the lowest one when the CDN's budget is short.
-    pub rendition: bool,
+impl PeerUpdate {
+    /// Returns the event for the cell's engine.
+    pub fn into_event(self, peer: PeerId) -> CellEvent {
+        match self {
+            Self::Acknowledged(generation) => CellEvent::Acknowledged { peer, generation },
+            Self::WantTracks(tracks) => CellEvent::WantTracks { peer, tracks },
+            Self::Profile(profile) => CellEvent::ProfileChanged { peer, profile },
+            Self::Link(report) => CellEvent::Link(LinkReport { peer, ..report }),
+            Self::Source(report) => CellEvent::Source(SourceReport { peer, ..report }),
+        }
+    }
 }

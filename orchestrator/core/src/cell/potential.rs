@@ -25,7 +25,7 @@ use crate::planner::nats::{passes, uses_ipv6};
 use crate::planner::records::{NodeRef, Peer, PeerRef};
 use crate::planner::tree::Tree;
 use crate::planner::{Forest, count};
-use crate::policy::Privacy;
+use crate::state::Privacy;
 
 mod loss;
 

@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use super::audience::Audience;
 use super::census::Census;
-use super::view::{ExceededBudget, Suspect};
 use crate::cell::potential::{MAX_LOSSES, OffloadLoss, PossibleOffload};
-use crate::state::{CellPhase, CellTable};
+use crate::planner::cdn::{BudgetUse, ExceededBudget};
+use crate::state::{CellPhase, CellTable, Suspect};
 
 /// The most suspects of several cells that are listed: those with the most accusers.
 const MAX_SUSPECTS: usize = 1_024;
@@ -43,22 +43,6 @@ pub struct Summary {
     /// How many cells other than cell 0 are included.
     #[serde(skip)]
     pub further_cells: usize,
-}
-
-/// How much of one of the CDN's budgets is used.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BudgetUse {
-    /// The region of the budget; `None`: that of the whole audience.
-    pub region: Option<u16>,
-    /// The peers that it is for.
-    pub peers: u32,
-    /// 1000 × the number of whole streams that the CDN feeds to them.
-    pub fed_permille: u64,
-    /// The same for what it would feed more if none of them got a lower rendition.
-    #[serde(default)]
-    pub withheld_permille: u64,
-    /// The number of whole streams that the policy allows in the whole channel.
-    pub limit: u32,
 }
 
 impl Summary {

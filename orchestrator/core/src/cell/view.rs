@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::cell::audience::Counters;
 use crate::cell::commands::Alarm;
 use crate::planner::Forest;
+use crate::planner::cdn::ExceededBudget;
 use crate::planner::changes::Reason;
 use crate::planner::records::{Flow, Node, NodeRef};
 
@@ -57,32 +58,6 @@ pub enum NodeState {
     Repairing,
     /// No statements arrive: the peer plays CDN bytes unverified.
     Bypass,
-}
-
-/// A peer that others accuse of sending corrupt bytes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Suspect {
-    /// The peer.
-    pub peer: PeerId,
-    /// The number of different peers that accuse it.
-    pub accusers: u32,
-    /// The number of accusations.
-    pub reports: u64,
-    /// When the last accusation came, in the engine's time.
-    pub last_report: Duration,
-    /// Whether the peer is in quarantine and gets no children.
-    pub quarantined: bool,
-}
-
-/// A CDN budget that is exceeded: the CDN feeds more than the policy plans for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ExceededBudget {
-    /// The region of the budget; `None`: the channel's own budget.
-    pub region: Option<u16>,
-    /// The number of whole streams that the CDN feeds, rounded up.
-    pub roots: u32,
-    /// The number of whole streams that the policy plans for.
-    pub limit: u32,
 }
 
 impl ExceededBudget {

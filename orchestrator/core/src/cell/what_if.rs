@@ -21,9 +21,9 @@ use espalier_protocol::{
 
 use crate::cell::CellEngine;
 use crate::cell::commands::CellCommand;
-use crate::cell::events::{CellEvent, TrackInfo};
-use crate::policy::Policy;
-use crate::state::{CellState, Entry, LogPosition};
+use crate::cell::events::CellEvent;
+use crate::planner::tracks::TrackInfo;
+use crate::state::{CellState, Entry, LogPosition, Policy};
 
 /// The trees count as settled after this time without a change. It is longer than any deadline of a
 /// move.

@@ -13,8 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use espalier_protocol::{Locality, PeerId, PeerRole, Source};
 
 use super::CellSize;
-use crate::policy::Privacy;
-use crate::state::{CellArea, CellPhase, CellState, CellTable, MAX_PLACES, Party, Places};
+use crate::state::{CellArea, CellPhase, CellState, CellTable, MAX_PLACES, Party, Places, Privacy};
 
 /// A peer in a cell.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use crate::cell::audience::Audience;
-use crate::cell::summary::{BudgetUse, Summary};
-use crate::policy::Share;
-use crate::state::CellTable;
+use crate::cell::summary::Summary;
+use crate::planner::cdn::BudgetUse;
+use crate::state::{CellTable, Share};
 
 /// The last summary of each cell but cell 0, at whose owner this engine runs.
 #[derive(Debug, Default)]

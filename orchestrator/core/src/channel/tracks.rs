@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use espalier_protocol::TrackIndex;
 
-use crate::cell::events::{CellEvent, TrackInfo};
+use crate::cell::events::CellEvent;
+use crate::planner::tracks::TrackInfo;
 
 /// A track as the master playlist lists it.
 #[derive(Debug, Clone, Copy)]

@@ -5,10 +5,10 @@
 //! session and an assignment of one of the two names the other. Signals of a pair are delivered in
 //! the order in which they arrived.
 
-use espalier_protocol::PeerId;
-
 use core::time::Duration;
 use std::collections::VecDeque;
+
+use espalier_protocol::PeerId;
 
 /// The longest time for which a signal waits.
 pub(super) const SIGNAL_TIMEOUT: Duration = Duration::from_secs(5);

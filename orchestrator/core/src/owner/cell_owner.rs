@@ -15,11 +15,11 @@ use super::sessions::{CellSessions, SessionsCommand};
 use super::streams::StreamKey;
 use crate::cell::CellEngine;
 use crate::cell::commands::{Alarm, CellCommand};
-use crate::cell::events::{CellEvent, TrackInfo};
+use crate::cell::events::CellEvent;
 use crate::cell::summary::Summary;
 use crate::planner::changes::ChangedSource;
-use crate::policy::{Policy, Share};
-use crate::state::{CellState, ShardOp, StoredCell};
+use crate::planner::tracks::TrackInfo;
+use crate::state::{CellState, Policy, ShardOp, Share, StoredCell};
 use crate::stream::{Change, ToGateway};
 
 /// Reads the cell's replicated state as this node has applied it.

@@ -6,10 +6,11 @@ use std::sync::{Arc, Mutex};
 use espalier_protocol::{ChannelId, NodeId, PeerId, PeerProfile, PeerRole, SessionOpened};
 
 use super::*;
-use crate::cell::events::{CellEvent, TrackInfo};
-use crate::policy::{Policy, PolicyDraft, Share};
+use crate::cell::events::CellEvent;
+use crate::planner::tracks::TrackInfo;
 use crate::state::{
-    ChannelSettings, LogPosition, Outcome, Sealed, ShardEntry, ShardOp, ShardState,
+    ChannelSettings, LogPosition, Outcome, Policy, PolicyDraft, Sealed, ShardEntry, ShardOp,
+    ShardState, Share,
 };
 use crate::stream::{Attached, Change};
 

@@ -11,12 +11,38 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 
 use espalier_protocol::{PeerRole, TrackIndex};
+use serde::{Deserialize, Serialize};
 
 use super::records::{NodeRef, NodeSource, Peer, PeerRef};
 use super::tree::{Tree, TreeKey};
 use super::{Forest, Reason, count};
-use crate::cell::summary::BudgetUse;
-use crate::cell::view::ExceededBudget;
+
+/// A CDN budget that is exceeded: the CDN feeds more than the policy plans for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ExceededBudget {
+    /// The region of the budget; `None`: the channel's own budget.
+    pub region: Option<u16>,
+    /// The number of whole streams that the CDN feeds, rounded up.
+    pub roots: u32,
+    /// The number of whole streams that the policy plans for.
+    pub limit: u32,
+}
+
+/// How much of one of the CDN's budgets is used.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BudgetUse {
+    /// The region of the budget; `None`: that of the whole audience.
+    pub region: Option<u16>,
+    /// The peers that it is for.
+    pub peers: u32,
+    /// 1000 × the number of whole streams that the CDN feeds to them.
+    pub fed_permille: u64,
+    /// The same for what it would feed more if none of them got a lower rendition.
+    #[serde(default)]
+    pub withheld_permille: u64,
+    /// The number of whole streams that the policy allows in the whole channel.
+    pub limit: u32,
+}
 
 /// How long a budget may be exceeded before roots are moved. Newcomers soon find parents.
 const MAX_EXCEEDED: Duration = Duration::from_secs(10);

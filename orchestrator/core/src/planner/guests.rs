@@ -8,13 +8,22 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
+use espalier_protocol::PeerId;
+
 use super::deliveries::Unconfirmed;
 use super::guest_network::{GuestNetwork, Outcome, Purpose, Side, Standing};
 use super::records::{NodeRef, PeerRef, Session};
 use super::voice::Voice;
 use super::{Forest, count};
-use crate::cell::commands::GuestLimit;
-use espalier_protocol::PeerId;
+
+/// A limit on the guests of one network.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum GuestLimit {
+    /// They have met so many other networks lately that they get no children from further ones.
+    Contacts,
+    /// They are so many that further ones share only with each other.
+    Linked,
+}
 
 /// So many guests of a network can be linked to viewers outside it. Otherwise one address could take
 /// all slots of a tree.

@@ -9,7 +9,9 @@ use super::helpers::wants_parts;
 use super::records::{Node, NodeRef, NodeSource, Peer, PeerRef, Session};
 use super::tree::{Tree, TreeKey};
 use super::{Forest, Reason, Timer, count};
-use crate::cell::absences::MAX_REMOVED_PER_EVENT;
+
+/// The most peers that are presumed gone in one event.
+pub(crate) const MAX_REMOVED_PER_EVENT: usize = 16;
 
 /// How many tracks one peer may have.
 const MAX_TRACKS: usize = 16;

@@ -16,15 +16,15 @@
 mod admission;
 mod best;
 mod capacity;
-mod cdn;
+pub(crate) mod cdn;
 pub(crate) mod changes;
 mod deliveries;
 mod guest_network;
-mod guests;
+pub(crate) mod guests;
 mod helpers;
 mod hubs;
 mod improve;
-mod members;
+pub(crate) mod members;
 mod mesh;
 mod moves;
 pub(crate) mod nats;
@@ -36,7 +36,7 @@ mod restore;
 mod steps;
 mod striping;
 mod succession;
-mod tracks;
+pub(crate) mod tracks;
 pub(crate) mod tree;
 pub(crate) mod upload;
 pub(crate) mod voice;
@@ -44,14 +44,13 @@ pub(crate) mod voice;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-use espalier_protocol::PeerId;
-use slab::Slab;
-
-use crate::policy::Policy;
-use crate::state::{ChurnModel, Pairs};
 use changes::{Changes, Reason};
+use espalier_protocol::PeerId;
 use records::{Node, NodeRef, Peer, PeerRef};
+use slab::Slab;
 use tree::{Tree, TreeKey};
+
+use crate::state::{ChurnModel, Pairs, Policy};
 
 /// How many timers one event handles. The next ticks handle the rest.
 const MAX_TIMERS: usize = 32;

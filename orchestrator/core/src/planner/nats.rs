@@ -24,10 +24,10 @@
 //! Invariant: at most [`MAX`] pairs of groups are kept. Beyond that, the pair that was observed
 //! least recently is forgotten.
 
-use espalier_protocol::{NatClass, PeerProfile};
-
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use espalier_protocol::{NatClass, PeerProfile};
 
 use super::improve::MAX_EXAMINED;
 use super::records::{NodeRef, NodeSource, PeerRef};

@@ -13,7 +13,7 @@ use super::guest_network::Standing;
 use super::records::{NodeRef, NodeSource, PeerRef};
 use super::tree::{DEEPEST, Slots};
 use super::{Forest, Reason, count};
-use crate::policy::Privacy;
+use crate::state::Privacy;
 
 /// The cost of each level by which a node would be deeper or higher than in the best tree.
 const LEVEL: u64 = 100;

@@ -31,7 +31,7 @@ use super::tree::Tree;
 use super::upload::Upload;
 use super::voice::{Voice, Witnesses};
 use super::{Forest, count};
-use crate::policy::Policy;
+use crate::state::Policy;
 
 /// The most that a child of one stripe costs, in wire bit/s. A link with a round trip of 40 ms that
 /// loses 1 % of its packets carries about 2.4 Mbit/s.

@@ -7,9 +7,23 @@ use espalier_protocol::{TrackIndex, TrackName};
 use super::records::{FormerSource, NodeRef, NodeSource, PeerRef};
 use super::tree::{Tree, TreeKey};
 use super::{Forest, Reason};
-use crate::cell::events::TrackInfo;
-use crate::policy::Policy;
-use crate::state::TrackRecord;
+use crate::state::{Policy, TrackRecord};
+
+/// A track of the channel.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TrackInfo {
+    /// The track's number.
+    pub index: TrackIndex,
+    /// The track's name.
+    pub name: TrackName,
+    /// Payload rate in bit/s; 0: not measured yet.
+    pub rate_bps: u64,
+    /// Whether a peer that names no tracks gets this one.
+    pub default: bool,
+    /// Whether the track is a rendition. A viewer plays one rendition at a time, and may be given
+    /// the lowest one when the CDN's budget is short.
+    pub rendition: bool,
+}
 
 /// The rate that is assumed for a track until it has been measured.
 const ASSUMED_RATE_BPS: u64 = 2_000_000;

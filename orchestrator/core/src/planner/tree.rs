@@ -11,8 +11,7 @@ use espalier_protocol::{PeerRole, TrackIndex};
 
 use super::records::{NodeRef, NodeSource, PeerRef};
 use super::{Forest, best, count, improve};
-use crate::policy::Policy;
-use crate::state::TrackRecord;
+use crate::state::{Policy, TrackRecord};
 
 /// The greatest depth that a policy allows.
 pub(super) const DEEPEST: u32 = 64;

@@ -12,10 +12,9 @@ use espalier_protocol::{ChannelId, PeerId};
 use super::{PeerSlot, Planner};
 use crate::planner::Forest;
 use crate::planner::records::Session;
-use crate::policy::PolicyDraft;
 use crate::state::{
-    ChannelSettings, Entry, LogPosition, NatRecord, Sealed, Separation, ShardEntry, ShardOp,
-    ShardState, SnapshotError,
+    ChannelSettings, Entry, LogPosition, NatRecord, PolicyDraft, Sealed, Separation, ShardEntry,
+    ShardOp, ShardState, SnapshotError,
 };
 
 const INCARNATION: u64 = 1;

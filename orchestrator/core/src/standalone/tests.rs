@@ -1,7 +1,7 @@
-use super::*;
 use espalier_protocol::TrackIndex;
 
-use crate::policy::PolicyDraft;
+use super::*;
+use crate::state::PolicyDraft;
 
 const TREE: TreeId = TreeId { track: TrackIndex(0), stripe: 0 };
 

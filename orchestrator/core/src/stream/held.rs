@@ -1,9 +1,9 @@
 //! Updates the record of a peer's session after an assignment or a report. Gateways and owners both
 //! have such a record.
 
-use espalier_protocol::{Assignment, HeldEdge, PeerId, SessionOpened, Source, TrackAssignment};
-
 use std::collections::BTreeSet;
+
+use espalier_protocol::{Assignment, HeldEdge, PeerId, SessionOpened, Source, TrackAssignment};
 
 use super::PeerUpdate;
 

@@ -5,8 +5,6 @@ use espalier_protocol::{
     SessionOpened, SourceReport, TrackName,
 };
 
-use crate::cell::events::CellEvent;
-
 /// A message from a gateway to the owner of a shard.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ToOwner {
@@ -123,19 +121,6 @@ pub enum PeerUpdate {
     Link(LinkReport),
     /// A report about one of its sources.
     Source(SourceReport),
-}
-
-impl PeerUpdate {
-    /// Returns the event for the cell's engine.
-    pub fn into_event(self, peer: PeerId) -> CellEvent {
-        match self {
-            Self::Acknowledged(generation) => CellEvent::Acknowledged { peer, generation },
-            Self::WantTracks(tracks) => CellEvent::WantTracks { peer, tracks },
-            Self::Profile(profile) => CellEvent::ProfileChanged { peer, profile },
-            Self::Link(report) => CellEvent::Link(LinkReport { peer, ..report }),
-            Self::Source(report) => CellEvent::Source(SourceReport { peer, ..report }),
-        }
-    }
 }
 
 /// A message from the owner of a shard to a gateway.

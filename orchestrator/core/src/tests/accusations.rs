@@ -1,8 +1,9 @@
 //! Accusations of corrupt bytes, from the first report to the quarantine.
 
+use PeerRole::Contributor;
+
 use super::world::*;
 use crate::*;
-use PeerRole::Contributor;
 
 const MBIT: u64 = 1_000_000;
 

@@ -7,9 +7,10 @@
 
 use std::collections::BTreeMap;
 
+use PeerRole::Contributor;
+
 use super::world::*;
 use crate::*;
-use PeerRole::Contributor;
 
 const MBIT: u64 = 1_000_000;
 const HONEST: u64 = 60;

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use PeerRole::{Contributor, Relay};
+
 use super::bridges::in_parts;
 use super::world::*;
 use crate::*;
-use PeerRole::{Contributor, Relay};
 
 const MBIT: u64 = 1_000_000;
 /// With this uplink, a peer can send the stream once and a half: it has 1.6 Mbit/s, and a fifth of

@@ -4,9 +4,10 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
+use PeerRole::Contributor;
+
 use super::world::*;
 use crate::*;
-use PeerRole::Contributor;
 
 const MBIT: u64 = 1_000_000;
 const STEP: Duration = Duration::from_millis(50);
@@ -156,7 +157,7 @@ fn peers_that_are_lost_together_are_removed_in_slices_unless_they_return() {
     world.now += grace;
     world.engine.handle(CellEvent::Tick, world.now);
     let left = world.edges().len();
-    assert_eq!(left, 400 - crate::cell::absences::MAX_REMOVED_PER_EVENT, "after a slice");
+    assert_eq!(left, 400 - crate::planner::members::MAX_REMOVED_PER_EVENT, "after a slice");
     let due = world.engine.poll_timeout().expect("there is more to do");
     assert!(due <= world.now, "at once");
     let ids = world.edges().into_keys().map(|(peer, _)| peer.0);

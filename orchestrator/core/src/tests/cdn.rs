@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use PeerRole::{Consumer, Contributor};
 use proptest::prelude::*;
 
 use super::world::*;
 use crate::*;
-use PeerRole::{Consumer, Contributor};
 
 const MBIT: u64 = 1_000_000;
 

@@ -2,10 +2,11 @@
 
 use core::time::Duration;
 
+use PeerRole::Contributor;
+
 use super::world::*;
 use crate::state::CellState;
 use crate::*;
-use PeerRole::Contributor;
 
 const MBIT: u64 = 1_000_000;
 

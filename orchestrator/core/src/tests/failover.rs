@@ -2,10 +2,11 @@
 
 use core::time::Duration;
 
+use PeerRole::{Consumer, Contributor};
+
 use super::world::*;
 use crate::state::{CellState, DecidedEdgeChange, Edge, Entry, LogPosition, Refusal};
 use crate::*;
-use PeerRole::{Consumer, Contributor};
 
 const MBIT: u64 = 1_000_000;
 

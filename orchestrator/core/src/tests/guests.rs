@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use PeerRole::{Consumer, Contributor, Relay};
+
 use super::world::*;
 use crate::*;
-use PeerRole::{Consumer, Contributor, Relay};
 
 const MBIT: u64 = 1_000_000;
 /// Peer 1 has a token. The peers from this id on are all in one network, and the others each in its own.

@@ -1,9 +1,10 @@
 //! The latency target limits how deep the trees of parts are.
 
+use PeerRole::{Consumer, Contributor};
+
 use super::bridges::in_parts;
 use super::world::*;
 use crate::*;
-use PeerRole::{Consumer, Contributor};
 
 /// The upload for one child, in parts or not.
 const ONE: u64 = 2_600_000;

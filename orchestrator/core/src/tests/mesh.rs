@@ -1,10 +1,10 @@
 //! Suppliers and admission control.
 
+use PeerRole::{Consumer, Contributor};
 use espalier_protocol::{CdnAccess, Mesh, Span};
 
 use super::world::*;
 use crate::*;
-use PeerRole::{Consumer, Contributor};
 
 const MBIT: u64 = 1_000_000;
 const VIEWERS: u64 = 12;

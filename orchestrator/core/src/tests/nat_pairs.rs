@@ -3,12 +3,12 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
+use NatClass::{NoUdp, Open, PortRestricted, Symmetric, Unknown};
 use proptest::prelude::*;
 
 use crate::planner::nats::{MAX, NatPairs, passes};
 use crate::state::{NatGroup, NatRecord};
 use crate::{NatClass, PeerId};
-use NatClass::{NoUdp, Open, PortRestricted, Symmetric, Unknown};
 
 fn group(class: NatClass, asn: u32) -> NatGroup {
     NatGroup { class, asn }

@@ -1,8 +1,9 @@
 //! Viewers that share one line to the internet.
 
+use PeerRole::Contributor;
+
 use super::world::*;
 use crate::*;
-use PeerRole::Contributor;
 
 const OFFER: u64 = 20_000_000;
 

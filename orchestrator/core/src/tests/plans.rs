@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use PeerRole::Contributor;
+
 use super::world::*;
 use crate::*;
-use PeerRole::Contributor;
 
 const MBIT: u64 = 1_000_000;
 

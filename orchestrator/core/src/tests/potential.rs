@@ -2,11 +2,12 @@
 
 use core::time::Duration;
 
+use LossReason as Why;
+use PeerRole::{Consumer, Contributor};
+
 use super::bridges::in_parts;
 use super::world::*;
 use crate::*;
-use LossReason as Why;
-use PeerRole::{Consumer, Contributor};
 
 /// The cost of one child: 1.5 Mbit/s, and a fifth of overhead.
 const CHILD: u64 = 1_800_000;

@@ -1,8 +1,9 @@
 //! A track's bitrate that changes while many peers watch.
 
+use PeerRole::Contributor;
+
 use super::world::*;
 use crate::*;
-use PeerRole::Contributor;
 
 const MBIT: u64 = 1_000_000;
 const PEERS: u64 = 1000;

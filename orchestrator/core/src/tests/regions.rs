@@ -1,8 +1,9 @@
 //! A peer that was placed before its region was known moves to its region when it becomes known.
 
+use PeerRole::{Consumer, Contributor};
+
 use super::world::*;
 use crate::*;
-use PeerRole::{Consumer, Contributor};
 
 const MBIT: u64 = 1_000_000;
 

@@ -1,8 +1,9 @@
 //! Peers' reports about their sources and links, and their effect on the trees.
 
+use PeerRole::{Consumer, Contributor};
+
 use super::world::*;
 use crate::*;
-use PeerRole::{Consumer, Contributor};
 
 const MBIT: u64 = 1_000_000;
 

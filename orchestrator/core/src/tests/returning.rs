@@ -1,8 +1,9 @@
 //! Peers that return with their edges after the engine presumed them gone.
 
+use PeerRole::{Consumer, Contributor};
+
 use super::world::*;
 use crate::*;
-use PeerRole::{Consumer, Contributor};
 
 const MBIT: u64 = 1_000_000;
 

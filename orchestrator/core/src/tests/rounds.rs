@@ -1,8 +1,9 @@
 //! Larger trees: how they approach the best tree, and how they take a crowd.
 
+use PeerRole::{Consumer, Contributor};
+
 use super::world::*;
 use crate::*;
-use PeerRole::{Consumer, Contributor};
 
 /// The cost of one child: 1.5 Mbit/s and the overhead.
 const CHILD: u64 = 1_800_000;

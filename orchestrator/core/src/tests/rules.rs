@@ -1,8 +1,9 @@
 //! One scenario for each rule of the trees.
 
+use PeerRole::{Consumer, Contributor, Relay};
+
 use super::world::*;
 use crate::*;
-use PeerRole::{Consumer, Contributor, Relay};
 
 const MBIT: u64 = 1_000_000;
 

@@ -3,9 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use PeerRole::{Consumer, Contributor};
+
 use super::world::*;
 use crate::*;
-use PeerRole::{Consumer, Contributor};
 
 /// The cost of one child: 1.5 Mbit/s and the overhead.
 const CHILD: u64 = 1_800_000;

@@ -3,9 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use PeerRole::Contributor;
+
 use super::world::*;
 use crate::*;
-use PeerRole::Contributor;
 
 const KBIT: u64 = 1000;
 

@@ -1,8 +1,9 @@
 //! Learned uploads in a channel.
 
+use PeerRole::{Contributor, Relay};
+
 use super::world::*;
 use crate::*;
-use PeerRole::{Contributor, Relay};
 
 const MBIT: u64 = 1_000_000;
 /// The cost of one child of the test channel's track: 1.5 Mbit/s and the overhead.

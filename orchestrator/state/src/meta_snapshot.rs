@@ -7,10 +7,10 @@ use std::sync::Arc;
 use espalier_protocol::{ChannelId, NodeId};
 use serde::{Deserialize, Serialize};
 
-use super::events::Conditions;
-use super::meta::{ClusterRecord, DirectoryRecord, Inner, MetaState, NodeRecord, Program};
-use super::sealed::Sealed;
-use super::snapshot::{
+use crate::events::Conditions;
+use crate::meta::{ClusterRecord, DirectoryRecord, Inner, MetaState, NodeRecord, Program};
+use crate::sealed::Sealed;
+use crate::snapshot::{
     EVENTS_VERSION, FIRST_VERSION, PROGRAMS_VERSION, SnapshotError, SnapshotReader, SnapshotWriter,
 };
 

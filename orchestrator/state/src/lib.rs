@@ -39,10 +39,13 @@ mod meta_entry;
 mod meta_snapshot;
 mod outcome;
 mod places;
+mod policy;
 mod sealed;
 mod shard;
 mod shard_snapshot;
+mod site_list;
 mod snapshot;
+mod suspects;
 
 pub use cell::{CellState, EdgeRecord, PeerRecord, SentAssignment};
 pub use cell_table::{
@@ -51,20 +54,20 @@ pub use cell_table::{
 pub use channel_step::{
     ChannelStep, create_channel, delete_channel, remove_channel, unfinished_channels,
 };
-pub(crate) use codec::millis;
+pub use codec::millis;
 pub use codec::{DecodeError, EntryTooLong, MAX_ENTRY_BYTES};
 pub use entry::{
     Accusation, AssignmentRecord, DecidedEdgeChange, ENTRY_VERSION, Edge, Entry, Offer, PeerChange,
     Separation, TrackRecord,
 };
 pub use events::{ConditionChange, Conditions, EventLog, KEPT_EVENTS, NewEvent};
-pub(crate) use forbidden_pairs::{Pair, Pairs};
+pub use forbidden_pairs::{Pair, Pairs};
 pub use format::{
     CELLS_FORMAT, EVENTS_FORMAT, FIRST_FORMAT, NEWEST_FORMAT, OWNERS_FORMAT, PROGRAMS_FORMAT,
     PUBLIC_FORMAT, REHEARSALS_FORMAT, RUNS_FORMAT, SITES_FORMAT, WIFI_FORMAT,
 };
 pub use hash::StateHash;
-pub(crate) use learned::{AGES, AgeBand, NatGroupPair};
+pub use learned::{AGES, AgeBand, NatGroupPair};
 pub use learned::{ChurnModel, NatGroup, NatOutcomes, NatRecord};
 pub use meta::{
     ChannelPhase, ClusterRecord, DirectoryRecord, Membership, MetaState, NodeAddresses, NodePhase,
@@ -73,12 +76,18 @@ pub use meta::{
 pub use meta_entry::{META_ENTRY_VERSION, MetaEntry, MetaOp, Quota};
 pub use outcome::{LogPosition, Outcome, Refusal, decode_outcomes, encode_outcomes};
 pub use places::{MAX_PLACES, Party, Places};
+pub use policy::{
+    Policy, PolicyDraft, PolicyError, PolicyMistake, Privacy, RegionBudget, SealedPolicy, Share,
+    SiteRule, SiteTable,
+};
 pub use sealed::{MAX_SEALED_BYTES, Sealed};
 pub use shard::{
     ChannelSettings, Lifecycle, SHARD_ENTRY_VERSION, ShardChannel, ShardEntry, ShardOp, ShardState,
     StoredCell,
 };
+pub use site_list::{SiteList, SiteMode, SiteSubnet};
 pub use snapshot::SnapshotError;
+pub use suspects::{AccusationEffects, Suspect, Suspects};
 
 #[cfg(test)]
 mod golden;

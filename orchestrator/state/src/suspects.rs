@@ -11,8 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use espalier_protocol::PeerId;
 use serde::{Deserialize, Serialize};
 
-use crate::cell::view::Suspect;
-use crate::state::millis;
+use crate::millis;
 
 /// The number of different accusers that causes a quarantine.
 const ACCUSERS: usize = 3;
@@ -20,6 +19,21 @@ const ACCUSERS: usize = 3;
 const ACCUSED: usize = 4;
 /// The number of suspects that are remembered.
 const MAX: usize = 1024;
+
+/// A peer that others accuse of sending corrupt bytes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Suspect {
+    /// The peer.
+    pub peer: PeerId,
+    /// The number of different peers that accuse it.
+    pub accusers: u32,
+    /// The number of accusations.
+    pub reports: u64,
+    /// When the last accusation came, in the engine's time.
+    pub last_report: Duration,
+    /// Whether the peer is in quarantine and gets no children.
+    pub quarantined: bool,
+}
 
 /// The accusations against one peer.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -34,28 +48,23 @@ pub(crate) struct SuspectRecord {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct AccusationEffects {
     /// Peers whose quarantine began or ended.
-    pub(crate) changed: BTreeSet<PeerId>,
+    pub changed: BTreeSet<PeerId>,
     /// Whether the accuser has just become a serial one.
-    pub(crate) serial: bool,
+    pub serial: bool,
     /// The suspect that was forgotten to make room.
-    pub(crate) forgotten: Option<PeerId>,
+    pub forgotten: Option<PeerId>,
 }
 
 /// The accusations of one cell. `accused_by` is the reverse index of `suspects`.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Suspects {
+pub struct Suspects {
     suspects: BTreeMap<PeerId, SuspectRecord>,
     accused_by: BTreeMap<PeerId, BTreeSet<PeerId>>,
 }
 
 impl Suspects {
     /// Records an accusation and returns its effects.
-    pub(crate) fn accuse(
-        &mut self,
-        accuser: PeerId,
-        suspect: PeerId,
-        now: Duration,
-    ) -> AccusationEffects {
+    pub fn accuse(&mut self, accuser: PeerId, suspect: PeerId, now: Duration) -> AccusationEffects {
         let was_serial = self.is_serial_accuser(accuser);
         let concerned: BTreeSet<PeerId> =
             self.accused_by.get(&accuser).into_iter().flatten().copied().chain([suspect]).collect();
@@ -73,7 +82,7 @@ impl Suspects {
     }
 
     /// Records an accusation without evaluating its effects.
-    pub(crate) fn note(&mut self, accuser: PeerId, suspect: PeerId, now: Duration) {
+    pub fn note(&mut self, accuser: PeerId, suspect: PeerId, now: Duration) {
         let record = self.suspects.entry(suspect).or_default();
         record.accusers.insert(accuser);
         record.reports = record.reports.saturating_add(1);
@@ -82,7 +91,7 @@ impl Suspects {
     }
 
     /// Replaces all accusations against a peer.
-    pub(crate) fn restore(&mut self, suspect: PeerId, record: SuspectRecord) {
+    pub fn restore(&mut self, suspect: PeerId, record: SuspectRecord) {
         self.forget(suspect);
         for accuser in &record.accusers {
             self.accused_by.entry(*accuser).or_default().insert(suspect);
@@ -91,17 +100,17 @@ impl Suspects {
     }
 
     /// Returns the accusations against a peer.
-    pub(crate) fn record(&self, suspect: PeerId) -> Option<&SuspectRecord> {
+    pub fn record(&self, suspect: PeerId) -> Option<&SuspectRecord> {
         self.suspects.get(&suspect)
     }
 
     /// Returns the accusations against every suspect, ordered by peer id.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (PeerId, &SuspectRecord)> {
+    pub fn iter(&self) -> impl Iterator<Item = (PeerId, &SuspectRecord)> {
         self.suspects.iter().map(|(peer, record)| (*peer, record))
     }
 
     /// Returns the peers that are accused or accuse others.
-    pub(crate) fn concerned(&self) -> impl Iterator<Item = PeerId> + '_ {
+    pub fn concerned(&self) -> impl Iterator<Item = PeerId> + '_ {
         let peers = self.suspects.keys().chain(self.accused_by.keys());
         peers.copied()
     }
@@ -120,7 +129,7 @@ impl Suspects {
     }
 
     /// Forgets all accusations against a peer.
-    pub(crate) fn forget(&mut self, suspect: PeerId) {
+    pub fn forget(&mut self, suspect: PeerId) {
         let Some(record) = self.suspects.remove(&suspect) else {
             return;
         };
@@ -134,20 +143,20 @@ impl Suspects {
         }
     }
 
-    pub(crate) fn is_serial_accuser(&self, accuser: PeerId) -> bool {
+    pub fn is_serial_accuser(&self, accuser: PeerId) -> bool {
         self.accused_by.get(&accuser).is_some_and(|accused| accused.len() >= ACCUSED)
     }
 
-    pub(crate) fn is_quarantined(&self, suspect: PeerId) -> bool {
+    pub fn is_quarantined(&self, suspect: PeerId) -> bool {
         self.credible_accusers(suspect) >= ACCUSERS
     }
 
-    pub(crate) fn credible_accusers(&self, suspect: PeerId) -> usize {
+    pub fn credible_accusers(&self, suspect: PeerId) -> usize {
         let accusers = self.suspects.get(&suspect).map(|record| &record.accusers);
         accusers.into_iter().flatten().filter(|accuser| !self.is_serial_accuser(**accuser)).count()
     }
 
-    pub(crate) fn view(&self) -> Vec<Suspect> {
+    pub fn view(&self) -> Vec<Suspect> {
         let row = |(peer, record): (&PeerId, &SuspectRecord)| Suspect {
             peer: *peer,
             accusers: u32::try_from(record.accusers.len()).unwrap_or(u32::MAX),

@@ -12,16 +12,16 @@ use std::sync::Arc;
 use espalier_protocol::{CellId, ChannelId};
 use serde::{Deserialize, Serialize};
 
-use super::cell::CellState;
-use super::cell_table::{CellTable, incarnation_of_cell};
-use super::codec::{DecodeError, EntryTooLong, Reader, Writer};
-use super::cow_map::CowMap;
-use super::entry::Entry;
-use super::hash::{Kind, StateHash};
-use super::outcome::{LogPosition, Outcome, Refusal, same_term};
-use super::places::Places;
-use super::sealed::Sealed;
+use crate::cell::CellState;
+use crate::cell_table::{CellTable, incarnation_of_cell};
+use crate::codec::{DecodeError, EntryTooLong, Reader, Writer};
+use crate::cow_map::CowMap;
+use crate::entry::Entry;
+use crate::hash::{Kind, StateHash};
+use crate::outcome::{LogPosition, Outcome, Refusal, same_term};
+use crate::places::Places;
 use crate::policy::{Policy, PolicyDraft};
+use crate::sealed::Sealed;
 
 /// The version of [`ShardEntry`] that this program writes, and the only one that it reads.
 pub const SHARD_ENTRY_VERSION: u16 = 3;

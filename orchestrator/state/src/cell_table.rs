@@ -7,7 +7,7 @@
 use espalier_protocol::{Locality, PeerId, PeerRole, ShardId};
 use serde::{Deserialize, Serialize};
 
-use super::places::{MAX_PLACES, Party, Places};
+use crate::places::{MAX_PLACES, Party, Places};
 
 /// The most cells that a channel may have.
 pub const MAX_CELLS: usize = 65_536;

@@ -14,8 +14,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use twox_hash::XxHash3_64;
 
-use super::codec::{DecodeError, Writer};
-use super::hash::StateHash;
+use crate::codec::{DecodeError, Writer};
+use crate::hash::StateHash;
 
 const MAGIC: &[u8; 7] = b"ESPSNAP";
 /// The version of a snapshot in format 1.

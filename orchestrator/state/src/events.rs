@@ -8,10 +8,10 @@
 use espalier_protocol::ChannelId;
 use serde::{Deserialize, Serialize};
 
-use super::cow_map::CowMap;
-use super::hash::{Kind, StateHash};
-use super::outcome::{Outcome, Refusal};
-use super::sealed::Sealed;
+use crate::cow_map::CowMap;
+use crate::hash::{Kind, StateHash};
+use crate::outcome::{Outcome, Refusal};
+use crate::sealed::Sealed;
 
 /// The number of events that are kept.
 pub const KEPT_EVENTS: u64 = 100_000;

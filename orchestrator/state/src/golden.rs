@@ -15,8 +15,8 @@ use std::path::PathBuf;
 
 use espalier_protocol::{ChannelId, NodeId, PeerId, ShardId, Source, TrackIndex};
 
-use super::entry::tests::{full, policy_draft};
 use super::*;
+use crate::entry::tests::{full, policy_draft};
 use crate::policy::{Policy, PolicyDraft};
 
 const AT: LogPosition = LogPosition { term: 300, index: 70_000 };
@@ -269,7 +269,7 @@ fn meta_snapshot(meta: &MetaState) -> Vec<u8> {
 /// Compares the bytes with the file of a format.
 fn check(format: u32, found: Vec<(String, Vec<u8>)>) {
     let path = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
-    let path = path.join(format!("src/state/golden/format-{format}.txt"));
+    let path = path.join(format!("src/golden/format-{format}.txt"));
     let kept = std::fs::read_to_string(&path).unwrap_or_default();
     let lines = kept.lines().filter_map(|line| line.split_once(": "));
     let known: BTreeMap<&str, &str> = lines.collect();

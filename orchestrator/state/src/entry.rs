@@ -6,10 +6,9 @@ use core::time::Duration;
 use espalier_protocol::{PeerId, PeerProfile, PeerRole, Source, TrackIndex, TrackName};
 use serde::{Deserialize, Serialize};
 
-use super::codec::{DecodeError, EntryTooLong, Reader, Writer, millis};
+use crate::codec::{DecodeError, EntryTooLong, Reader, Writer, millis};
 use crate::policy::Policy;
-use crate::state::ChurnModel;
-use crate::state::NatRecord;
+use crate::{ChurnModel, NatRecord};
 
 /// The version of [`Entry`] that this program writes, and the only one that it reads.
 pub const ENTRY_VERSION: u16 = 8;
@@ -210,7 +209,7 @@ impl Entry {
 pub(super) mod tests {
     use super::*;
     use crate::policy::{PolicyDraft, Privacy, RegionBudget, SiteRule};
-    use crate::state::{NatGroup, NatOutcomes};
+    use crate::{NatGroup, NatOutcomes};
     use espalier_protocol::{DeviceClass, Locality, NatClass};
 
     fn profile() -> PeerProfile {

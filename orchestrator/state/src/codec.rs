@@ -159,7 +159,7 @@ impl<'a> Reader<'a> {
 
 /// Encodes times as whole milliseconds, like the channel's time. The highest value stands for
 /// [`Duration::MAX`].
-pub(crate) mod millis {
+pub mod millis {
     use super::Duration;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -172,7 +172,7 @@ pub(crate) mod millis {
     }
 
     /// Returns the number of whole milliseconds.
-    pub(crate) fn of(time: Duration) -> u64 {
+    pub fn of(time: Duration) -> u64 {
         u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
     }
 

@@ -5,22 +5,22 @@
 //!
 //! Invariant: at most [`MAX`] pairs. Beyond that, the pair that would expire first is removed.
 
-use espalier_protocol::PeerId;
-
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
+
+use espalier_protocol::PeerId;
 
 const MAX: usize = 65_536;
 
 /// Two peers, the lower id first.
-pub(crate) type Pair = (PeerId, PeerId);
+pub type Pair = (PeerId, PeerId);
 
 /// The effect of keeping two peers apart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Change {
+pub struct Change {
     /// The pair and its new end time; `None` if the pair was already kept apart for at least as
     /// long.
-    pub(crate) added: Option<(Pair, Duration)>,
+    pub added: Option<(Pair, Duration)>,
     /// The pair and its previous end time.
     replaced: Option<(Pair, Duration)>,
     /// The pair that was removed because the limit was reached.
@@ -29,26 +29,26 @@ pub(crate) struct Change {
 
 impl Change {
     /// Returns the entries that were removed.
-    pub(crate) fn removed(&self) -> impl Iterator<Item = (Pair, Duration)> + use<> {
+    pub fn removed(&self) -> impl Iterator<Item = (Pair, Duration)> + use<> {
         self.replaced.into_iter().chain(self.forgotten)
     }
 }
 
 /// The pairs of peers that must not be linked.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Pairs {
+pub struct Pairs {
     /// When each pair expires; `Duration::MAX` for a permanent one.
     until: BTreeMap<Pair, Duration>,
     ends: BTreeSet<(Duration, Pair)>,
 }
 
 impl Pairs {
-    pub(crate) fn allowed(&self, one: PeerId, other: PeerId) -> bool {
+    pub fn allowed(&self, one: PeerId, other: PeerId) -> bool {
         !self.until.contains_key(&ordered(one, other))
     }
 
     /// Keeps two peers apart until a time. If they are already kept apart for longer, that stays.
-    pub(crate) fn forbid_until(&mut self, one: PeerId, other: PeerId, until: Duration) -> Change {
+    pub fn forbid_until(&mut self, one: PeerId, other: PeerId, until: Duration) -> Change {
         let pair = ordered(one, other);
         let old = self.until.get(&pair).copied();
         if old.is_some_and(|old| old >= until) {
@@ -71,17 +71,17 @@ impl Pairs {
     }
 
     /// Whether the two peers are kept apart permanently.
-    pub(crate) fn is_permanent(&self, one: PeerId, other: PeerId) -> bool {
+    pub fn is_permanent(&self, one: PeerId, other: PeerId) -> bool {
         self.until.get(&ordered(one, other)) == Some(&Duration::MAX)
     }
 
     /// Iterates over all pairs and their end times, ordered by pair.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (Pair, Duration)> + '_ {
+    pub fn iter(&self) -> impl Iterator<Item = (Pair, Duration)> + '_ {
         self.until.iter().map(|(pair, until)| (*pair, *until))
     }
 
     /// Removes the expired pairs and returns them with their end times.
-    pub(crate) fn expire(&mut self, now: Duration) -> Vec<(Pair, Duration)> {
+    pub fn expire(&mut self, now: Duration) -> Vec<(Pair, Duration)> {
         let mut over = Vec::new();
         while let Some((until, pair)) = self.ends.first().copied().filter(|(at, _)| *at <= now) {
             self.ends.remove(&(until, pair));
@@ -91,7 +91,7 @@ impl Pairs {
         over
     }
 
-    pub(crate) fn next_timeout(&self) -> Option<Duration> {
+    pub fn next_timeout(&self) -> Option<Duration> {
         self.ends.first().map(|(at, _)| *at).filter(|at| *at != Duration::MAX)
     }
 }

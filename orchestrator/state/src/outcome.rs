@@ -3,7 +3,7 @@
 use espalier_protocol::{PeerId, TrackIndex};
 use serde::{Deserialize, Serialize};
 
-use super::codec::{DecodeError, Reader, Writer};
+use crate::codec::{DecodeError, Reader, Writer};
 
 const WHAT: &str = "an entry's outcome";
 

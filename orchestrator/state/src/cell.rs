@@ -17,18 +17,16 @@ use std::sync::Arc;
 use espalier_protocol::{PeerId, Source, TrackIndex};
 use serde::{Deserialize, Serialize};
 
-use super::codec::millis;
-use super::cow_map::CowMap;
-use super::entry::{
+use crate::codec::millis;
+use crate::cow_map::CowMap;
+use crate::entry::{
     AssignmentRecord, DecidedEdgeChange, ENTRY_VERSION, Edge, Entry, Offer, TrackRecord,
 };
-use super::hash::{Kind, StateHash};
-use super::outcome::{LogPosition, Outcome, Refusal};
-use crate::cell::suspects::{SuspectRecord, Suspects};
+use crate::hash::{Kind, StateHash};
+use crate::outcome::{LogPosition, Outcome, Refusal};
 use crate::policy::Policy;
-use crate::state::ChurnModel;
-use crate::state::Pairs;
-use crate::state::{NatGroupPair, NatOutcomes, NatRecord};
+use crate::suspects::{SuspectRecord, Suspects};
+use crate::{ChurnModel, NatGroupPair, NatOutcomes, NatRecord, Pairs};
 
 /// The most tracks that a cell may have.
 const MAX_TRACKS: usize = 1024;
@@ -159,20 +157,20 @@ impl CellState {
         self.peers.iter().map(|(peer, record)| (*peer, record))
     }
 
-    pub(crate) fn pairs(&self) -> &Pairs {
+    pub fn pairs(&self) -> &Pairs {
         &self.pairs
     }
 
-    pub(crate) fn suspects(&self) -> &Suspects {
+    pub fn suspects(&self) -> &Suspects {
         &self.suspects
     }
 
-    pub(crate) fn churn(&self) -> ChurnModel {
+    pub fn churn(&self) -> ChurnModel {
         self.head.churn
     }
 
     /// Returns the observations of all pairs of NATs, ordered by groups.
-    pub(crate) fn nats(&self) -> impl Iterator<Item = (NatGroupPair, NatOutcomes)> + '_ {
+    pub fn nats(&self) -> impl Iterator<Item = (NatGroupPair, NatOutcomes)> + '_ {
         self.nats.iter().map(|(groups, seen)| (*groups, *seen))
     }
 

@@ -7,10 +7,11 @@
 //! Invariant: each step can be repeated.
 //! Invariant: a name is free again only after the shard has deleted the channel.
 
-use crate::state::{
-    ChannelPhase, ChannelSettings, DirectoryRecord, MetaOp, MetaState, ShardOp, ShardState,
+use espalier_protocol::{ChannelId, ShardId};
+
+use crate::{
+    ChannelPhase, ChannelSettings, DirectoryRecord, MetaOp, MetaState, Policy, ShardOp, ShardState,
 };
-use crate::{ChannelId, Policy, ShardId};
 
 /// An operation of one of the two groups.
 #[derive(Debug, Clone, PartialEq)]
@@ -95,7 +96,7 @@ fn activate(channel: &ChannelId, incarnation: u64) -> ChannelStep {
 mod tests {
     use super::*;
     use crate::PolicyDraft;
-    use crate::state::{ClusterRecord, LogPosition, MetaEntry, Sealed, ShardEntry};
+    use crate::{ClusterRecord, LogPosition, MetaEntry, Sealed, ShardEntry};
 
     const SHARD: ShardId = ShardId(1);
 

@@ -2,12 +2,13 @@
 
 use core::time::Duration;
 
-use espalier_protocol::{ChannelId, NodeId, PeerId, ShardId, Source, TrackIndex};
+use espalier_protocol::{
+    ChannelId, NodeId, PeerId, PeerProfile, PeerRole, ShardId, Source, TrackIndex, TrackName,
+};
 use proptest::prelude::*;
 
 use super::*;
 use crate::policy::{Policy, PolicyDraft};
-use crate::{PeerProfile, PeerRole, TrackName};
 
 const AT: LogPosition = LogPosition { term: 3, index: 9 };
 

@@ -58,7 +58,7 @@ impl Policy {
     }
 
     /// Returns the budget of a region, or (`None`) that of the whole audience, in whole streams.
-    pub(crate) fn budget(&self, region: Option<u16>) -> Option<u32> {
+    pub fn budget(&self, region: Option<u16>) -> Option<u32> {
         let Some(region) = region else { return self.max_planned_roots };
         let mut budgets = self.cdn_budget_by_region.iter();
         budgets.find(|budget| budget.region == region).map(|budget| budget.roots)

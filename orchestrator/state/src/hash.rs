@@ -7,7 +7,7 @@
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_128;
 
-use super::codec::Writer;
+use crate::codec::Writer;
 
 /// The hash of a state, or of a part of one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]

@@ -8,18 +8,18 @@ use std::sync::Arc;
 use espalier_protocol::{CellId, ChannelId, PeerId};
 use serde::{Deserialize, Serialize};
 
-use super::cell::{CellHead, CellState, PeerRecord};
-use super::cell_table::CellTable;
-use super::codec::DecodeError;
-use super::entry::Separation;
-use super::places::Places;
-use super::sealed::Sealed;
-use super::shard::{ChannelSettings, Lifecycle, ShardChannel, ShardState};
-use super::snapshot::{
+use crate::NatRecord;
+use crate::cell::{CellHead, CellState, PeerRecord};
+use crate::cell_table::CellTable;
+use crate::codec::DecodeError;
+use crate::entry::Separation;
+use crate::places::Places;
+use crate::sealed::Sealed;
+use crate::shard::{ChannelSettings, Lifecycle, ShardChannel, ShardState};
+use crate::snapshot::{
     EVENTS_VERSION, FIRST_VERSION, PLACES_VERSION, SnapshotError, SnapshotReader, SnapshotWriter,
 };
-use crate::cell::suspects::SuspectRecord;
-use crate::state::NatRecord;
+use crate::suspects::SuspectRecord;
 
 const KIND: u8 = 1;
 

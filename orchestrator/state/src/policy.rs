@@ -31,33 +31,33 @@ const PARTS_RESERVE_PERMILLE: u64 = 300;
 /// A policy in which the defaults are filled in and all values are within their limits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Policy {
-    pub(crate) target_roots: u32,
-    pub(crate) max_planned_roots: Option<u32>,
-    pub(crate) max_depth: u32,
-    pub(crate) overhead_permille: u32,
-    pub(crate) max_children: u32,
+    pub target_roots: u32,
+    pub max_planned_roots: Option<u32>,
+    pub max_depth: u32,
+    pub overhead_permille: u32,
+    pub max_children: u32,
     pub(crate) max_relay_children: u32,
     /// The rate at which one peer may read from the CDN while its sources fail; `None`: four times
     /// the rate of its tracks.
-    pub(crate) cdn_lease_bps: Option<u64>,
-    pub(crate) stripes: u8,
+    pub cdn_lease_bps: Option<u64>,
+    pub stripes: u8,
     /// Whether the planner chooses the number of stripes. Log entries do not contain it, only the
     /// number that was chosen.
     #[serde(skip)]
-    pub(crate) stripe_choice: StripeChoice,
-    pub(crate) privacy: Privacy,
-    pub(crate) allow_metered: bool,
+    pub stripe_choice: StripeChoice,
+    pub privacy: Privacy,
+    pub allow_metered: bool,
     pub(crate) allow_battery: bool,
-    pub(crate) allow_mobile: bool,
-    pub(crate) max_planned_moves_per_viewer_hour: u32,
-    pub(crate) learn_upload: bool,
+    pub allow_mobile: bool,
+    pub max_planned_moves_per_viewer_hour: u32,
+    pub learn_upload: bool,
     /// Ordered by region.
-    pub(crate) cdn_budget_by_region: Vec<RegionBudget>,
-    pub(crate) sites: SiteTable,
+    pub cdn_budget_by_region: Vec<RegionBudget>,
+    pub sites: SiteTable,
     /// Log entries do not contain it, because the first format has no place for it. A new owner
     /// gets it with the configured policy.
     #[serde(skip, default = "default_latency_target")]
-    pub(crate) latency_target_ms: u32,
+    pub latency_target_ms: u32,
     /// What the origin can send to this cell's viewers. Log entries do not contain it either.
     #[serde(skip)]
     pub origin_capacity_bps: Option<u64>,
@@ -156,7 +156,7 @@ impl Policy {
     }
 
     /// Returns the CDN budgets of regions, ordered by region.
-    pub(crate) fn cdn_budgets(&self) -> &[RegionBudget] {
+    pub fn cdn_budgets(&self) -> &[RegionBudget] {
         &self.cdn_budget_by_region
     }
 
@@ -166,7 +166,7 @@ impl Policy {
     }
 
     /// Returns the time within which parts of segments should begin to arrive at viewers.
-    pub(crate) fn latency_target(&self) -> Duration {
+    pub fn latency_target(&self) -> Duration {
         Duration::from_millis(u64::from(self.latency_target_ms))
     }
 
@@ -195,7 +195,7 @@ impl Policy {
 
     /// Returns the most stripes that the planner may choose. A child counts once in each stripe, and
     /// trees only branch if `max_children` lets a peer send two copies.
-    pub(crate) fn most_stripes(&self) -> u8 {
+    pub fn most_stripes(&self) -> u8 {
         u8::try_from(self.max_children / 2).unwrap_or(u8::MAX).max(1)
     }
 
@@ -205,13 +205,13 @@ impl Policy {
     }
 
     /// Returns the policy with a fixed number of stripes.
-    pub(crate) fn with_stripes(self, stripes: u8) -> Self {
+    pub fn with_stripes(self, stripes: u8) -> Self {
         let stripe_choice = StripeChoice::Operator;
         Self { stripes, stripe_choice, ..self }
     }
 
     /// Whether the planner chooses the number of stripes.
-    pub(crate) fn leaves_stripes_to_planner(&self) -> bool {
+    pub fn leaves_stripes_to_planner(&self) -> bool {
         matches!(self.stripe_choice, StripeChoice::Planner)
     }
 
@@ -250,7 +250,7 @@ impl Policy {
 
     /// Returns the upload that a parent needs for one child in one stripe of a track, in wire
     /// bit/s. `rate_bps` is the payload rate of the whole track.
-    pub(crate) fn stripe_cost(&self, rate_bps: u64) -> u64 {
+    pub fn stripe_cost(&self, rate_bps: u64) -> u64 {
         self.edge_cost(rate_bps.div_ceil(u64::from(self.stripes.max(1))))
     }
 
@@ -259,7 +259,7 @@ impl Policy {
     ///
     /// A part must arrive within its own duration, and parts with a key frame are larger than
     /// others. On a full uplink they would be late, and the children would read them from the CDN.
-    pub(crate) fn child_cost(&self, track: TrackIndex, rate_bps: u64) -> u64 {
+    pub fn child_cost(&self, track: TrackIndex, rate_bps: u64) -> u64 {
         let cost = self.stripe_cost(rate_bps);
         if track.is_parts() {
             cost.saturating_add(cost / 1000 * PARTS_RESERVE_PERMILLE)
@@ -270,7 +270,7 @@ impl Policy {
 
     /// Returns the upload that a parent needs for one child at this payload rate, in wire bit/s; at
     /// least 1.
-    pub(crate) fn edge_cost(&self, rate_bps: u64) -> u64 {
+    pub fn edge_cost(&self, rate_bps: u64) -> u64 {
         let cost = u128::from(rate_bps) * u128::from(self.overhead_permille);
         u64::try_from(cost.div_ceil(1000)).unwrap_or(u64::MAX).max(1)
     }

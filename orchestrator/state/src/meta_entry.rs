@@ -3,10 +3,10 @@
 use espalier_protocol::{ChannelId, NodeId, ShardId};
 use serde::{Deserialize, Serialize};
 
-use super::codec::{DecodeError, EntryTooLong, Reader, Writer};
-use super::events::NewEvent;
-use super::meta::{ClusterRecord, NodeAddresses, NodePhase, NodeRecord, Program};
-use super::sealed::Sealed;
+use crate::codec::{DecodeError, EntryTooLong, Reader, Writer};
+use crate::events::NewEvent;
+use crate::meta::{ClusterRecord, NodeAddresses, NodePhase, NodeRecord, Program};
+use crate::sealed::Sealed;
 
 /// The version of [`MetaEntry`] that this program writes, and the only one that it reads.
 pub const META_ENTRY_VERSION: u16 = 2;

@@ -12,12 +12,12 @@ use std::sync::Arc;
 use espalier_protocol::{ChannelId, NodeId, ShardId};
 use serde::{Deserialize, Serialize};
 
-use super::events::{EventLog, NewEvent};
-use super::format::{EVENTS_FORMAT, PROGRAMS_FORMAT};
-use super::hash::{Kind, StateHash};
-use super::meta_entry::{MetaEntry, MetaOp, Quota};
-use super::outcome::{LogPosition, Outcome, Refusal, same_term};
-use super::sealed::Sealed;
+use crate::events::{EventLog, NewEvent};
+use crate::format::{EVENTS_FORMAT, PROGRAMS_FORMAT};
+use crate::hash::{Kind, StateHash};
+use crate::meta_entry::{MetaEntry, MetaOp, Quota};
+use crate::outcome::{LogPosition, Outcome, Refusal, same_term};
+use crate::sealed::Sealed;
 
 /// The most shards that a cluster may have.
 const MAX_SHARDS: u32 = 1024;

@@ -5,13 +5,13 @@ use espalier_protocol::NatClass;
 use serde::{Deserialize, Serialize};
 
 /// The number of age bands: two for each doubling of the time, from one second to eighteen hours.
-pub(crate) const AGES: usize = 32;
+pub const AGES: usize = 32;
 
 /// The observations of one age band.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub(crate) struct AgeBand {
-    pub(crate) left: u16,
-    pub(crate) stayed: u16,
+pub struct AgeBand {
+    pub left: u16,
+    pub stayed: u16,
 }
 
 /// How long viewers of a cell stay.
@@ -28,7 +28,7 @@ pub struct NatGroup {
 }
 
 /// Two groups, the lower first.
-pub(crate) type NatGroupPair = (NatGroup, NatGroup);
+pub type NatGroupPair = (NatGroup, NatGroup);
 
 /// The observations between two groups, as the log stores them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
