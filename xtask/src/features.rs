@@ -3,7 +3,7 @@
 //!
 //! Cargo compiles a dependency with all features that the selected packages ask for. A different
 //! selection can therefore compile the dependency, and everything that depends on it, again. The
-//! package `espalier-features` asks for the features that the whole workspace needs, and every
+//! package `espalier-unified-dependencies` asks for the features that the whole workspace needs, and every
 //! other package depends on it.
 
 use std::collections::{BTreeMap, BTreeSet};

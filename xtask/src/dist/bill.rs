@@ -33,7 +33,7 @@ pub(super) fn components(triple: &str) -> Result<Components> {
     let mut tree = cargo(words);
     tree.args(["--edges=normal,no-proc-macro", "--format={p}|{l}"])
         // This package only chooses features, and has no code.
-        .args(["--prune=espalier-features", "--target", triple])
+        .args(["--prune=espalier-unified-dependencies", "--target", triple])
         .args(PROGRAMS.iter().flat_map(|package| ["--package", package]));
     let mut components = crates(&output(&mut tree)?);
     for lock in PAGES {
