@@ -43,9 +43,10 @@ impl Folder {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             read => read?,
         };
-        let site: Website = toml::from_slice(&text).map_err(|it| io::Error::other(it.message()))?;
-        site.check().map_err(io::Error::other)?;
-        Ok(Some(site))
+        let website: Website =
+            toml::from_slice(&text).map_err(|it| io::Error::other(it.message()))?;
+        website.check().map_err(io::Error::other)?;
+        Ok(Some(website))
     }
 
     /// Replaces the description `before`, and the files that follow from it.
@@ -55,7 +56,7 @@ impl Folder {
     pub fn store(
         &self,
         before: Option<&Website>,
-        site: &Website,
+        website: &Website,
         poster: Option<&Poster>,
     ) -> io::Result<()> {
         let turn = File::open(&self.0)?;
@@ -64,13 +65,13 @@ impl Folder {
             return Err(io::Error::other("somebody else has just changed the site: try again"));
         }
         poster.iter().try_for_each(|it| self.write(&it.file, &it.bytes))?;
-        self.write(DESCRIPTION, toml::to_string(site).map_err(io::Error::other)?.as_bytes())?;
-        if let Some(first) = site.ingested().next() {
+        self.write(DESCRIPTION, toml::to_string(website).map_err(io::Error::other)?.as_bytes())?;
+        if let Some(first) = website.ingested().next() {
             self.write(KEY, first.key.as_bytes())?;
-            self.write(MEDIAMTX, site.mediamtx().as_bytes())?;
+            self.write(MEDIAMTX, website.mediamtx().as_bytes())?;
         }
         let old = before.iter().flat_map(|it| &it.streams).filter_map(|it| it.poster.as_ref());
-        for unused in old.filter(|it| !site.has_poster(it)) {
+        for unused in old.filter(|it| !website.has_poster(it)) {
             drop(fs::remove_file(self.0.join(unused)));
         }
         turn.sync_all()

@@ -135,36 +135,36 @@ impl SetupArgs {
     /// Changes what the options name. Returns the index of the stream to show, and its new poster.
     pub(super) async fn apply(
         &self,
-        site: &mut Website,
+        website: &mut Website,
     ) -> Result<(usize, Option<Poster>), Failure> {
-        self.name.iter().for_each(|name| site.name.clone_from(name));
-        if site.name.is_empty() {
+        self.name.iter().for_each(|name| website.name.clone_from(name));
+        if website.name.is_empty() {
             return Err(Failure::usage("the first run needs this machine's DNS name")
                 .next(names::host_name("").err().unwrap_or_default()));
         }
-        site.acme = self.acme.clone().or(site.acme.take()).filter(|it| !it.is_empty());
-        site.low_latency = self.low_latency || site.low_latency && !self.no_low_latency;
-        site.capacity_mbps = self.capacity.or(site.capacity_mbps);
-        site.recording_limit_mb = self.recording_limit.or(site.recording_limit_mb);
-        site.shares_by_default =
-            self.sharing.as_ref().map_or(site.shares_by_default, |it| it == "default");
-        site.is_behind_proxy = self.behind_proxy || site.is_behind_proxy && !self.no_proxy;
-        site.direct_host =
-            self.cloudflare.clone().or(site.direct_host.take().filter(|_| !self.no_proxy));
-        let (count, index) = (site.streams.len(), self.select(site)?);
-        let old = site.streams[index].clone();
+        website.acme = self.acme.clone().or(website.acme.take()).filter(|it| !it.is_empty());
+        website.low_latency = self.low_latency || website.low_latency && !self.no_low_latency;
+        website.capacity_mbps = self.capacity.or(website.capacity_mbps);
+        website.recording_limit_mb = self.recording_limit.or(website.recording_limit_mb);
+        website.shares_by_default =
+            self.sharing.as_ref().map_or(website.shares_by_default, |it| it == "default");
+        website.is_behind_proxy = self.behind_proxy || website.is_behind_proxy && !self.no_proxy;
+        website.direct_host =
+            self.cloudflare.clone().or(website.direct_host.take().filter(|_| !self.no_proxy));
+        let (count, index) = (website.streams.len(), self.select(website)?);
+        let old = website.streams[index].clone();
         let poster = match &self.stream {
-            Some(options) => options.apply(&mut site.streams[index]).await?,
+            Some(options) => options.apply(&mut website.streams[index]).await?,
             None => None,
         };
         // The streams of one pattern move together, or the new pattern would bypass their passwords.
-        let new = site.streams[index].clone();
+        let new = website.streams[index].clone();
         if old.has_pattern() && new.has_pattern() && index < count {
-            for stream in site.streams.iter_mut().filter(|it| it.origin == old.origin) {
+            for stream in website.streams.iter_mut().filter(|it| it.origin == old.origin) {
                 (stream.origin, stream.has_sessions) = (new.origin.clone(), new.has_sessions);
             }
         }
-        site.check().map_err(Failure::usage)?;
+        website.check().map_err(Failure::usage)?;
         Ok((index, poster))
     }
 
@@ -175,9 +175,9 @@ impl SetupArgs {
     }
 
     /// Finds, adds or removes the stream in question.
-    fn select(&self, site: &mut Website) -> Result<usize, Failure> {
+    fn select(&self, website: &mut Website) -> Result<usize, Failure> {
         let (streams, name) =
-            (&mut site.streams, self.channel.as_deref().unwrap_or(DEFAULT_STREAM));
+            (&mut website.streams, self.channel.as_deref().unwrap_or(DEFAULT_STREAM));
         let all = Vec::from_iter(streams.iter().map(|it| it.name.as_str())).join(", ");
         let choose = format!("name one with --channel: {all}");
         match (streams.iter().position(|it| it.name == name), streams.len()) {

@@ -1,4 +1,4 @@
-//! The channels of a site, at this machine's node.
+//! The channels of a website, at this machine's node.
 
 use std::time::Duration;
 
@@ -22,11 +22,11 @@ fn id(channel: &v1::Channel) -> &str {
 }
 
 /// Refuses the name of a channel that the user has created. A node that is down is not waited for.
-pub(super) async fn check_name(site: &Website, stream: &Stream) -> Result<(), Failure> {
+pub(super) async fn check_name(website: &Website, stream: &Stream) -> Result<(), Failure> {
     let known = attempt().await.map(|it| it.1).unwrap_or_default();
     let is_foreign =
         |it: &v1::Channel| id(it) == stream.name && !it.labels.contains_key(WEBSITE_LABEL);
-    if site.pattern(stream).is_none() && known.iter().any(is_foreign) {
+    if website.pattern(stream).is_none() && known.iter().any(is_foreign) {
         return Err(Failure::usage(format!("you already have a channel `{}`", stream.name))
             .next("choose another name with --channel"));
     }
@@ -35,16 +35,16 @@ pub(super) async fn check_name(site: &Website, stream: &Stream) -> Result<(), Fa
 
 /// Creates the channel of this stream, and gives those of earlier runs their new URLs. Returns whether it
 /// stays private without a password.
-pub(super) async fn publish(site: &Website, chosen: &Stream) -> Result<bool, Failure> {
-    let (mut api, known) = connect(&site.streams).await?;
-    check_name(site, chosen).await?;
-    for stream in &site.streams {
+pub(super) async fn publish(website: &Website, chosen: &Stream) -> Result<bool, Failure> {
+    let (mut api, known) = connect(&website.streams).await?;
+    check_name(website, chosen).await?;
+    for stream in &website.streams {
         let viewer_address_parts = stream.viewer_address_parts();
         let mut paths = vec!["origin_uri".to_owned()];
         paths.extend(stream.has_sessions.then(|| "policy.viewer_address_parts".to_owned()));
         let channel = Some(v1::Channel {
             name: format!("channels/{}", stream.name),
-            origin_uri: site.source(stream),
+            origin_uri: website.source(stream),
             policy: Some(v1::Policy {
                 public: Some(true),
                 allow_on_wifi: Some(true),
@@ -55,7 +55,7 @@ pub(super) async fn publish(site: &Website, chosen: &Stream) -> Result<bool, Fai
             ..Default::default()
         });
         let answer = match known.iter().find(|it| id(it) == stream.name) {
-            None if stream == chosen && site.pattern(stream).is_none() => {
+            None if stream == chosen && website.pattern(stream).is_none() => {
                 let channel_id = stream.name.clone();
                 api.create_channel(v1::CreateChannelRequest { channel_id, channel }).await
             }
@@ -77,7 +77,7 @@ pub(super) async fn sources() -> Result<Vec<(String, String)>, Failure> {
     Ok(ours.map(|it| (id(&it).to_owned(), it.origin_uri)).collect())
 }
 
-/// Deletes one channel of the site, or all.
+/// Deletes one channel of the website, or all.
 pub(super) async fn withdraw(only: Option<&str>) -> Result<(), Failure> {
     let (mut api, known) = connect(&[]).await?;
     let has_own_patterns = plan::own_node()?.contains_key("on_demand");

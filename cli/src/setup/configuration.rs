@@ -6,7 +6,7 @@ use espalier_process::Failure;
 use espalier_website::{HEAD, MEDIAMTX, Stream, Website};
 use toml::{Table, Value};
 
-use super::plan::{FOLDER, NODE, SITE};
+use super::plan::{FOLDER, NODE, WEBSITE};
 
 /// Settings of newer versions. Older ones refuse unknown keys in the file, but not in the environment.
 /// With the secret, readers have no sessions. It protects nothing, because only Caddy can reach the port.
@@ -36,42 +36,42 @@ const OWN_ERRORS: &str = "\thandle_errors {
 ";
 
 /// Returns the folder in which the node marks the public files. With services, it is in memory.
-fn marks(site: &Website) -> &'static str {
-    if site.has_services { "/run/espalier-public" } else { "public" }
+fn marks(website: &Website) -> &'static str {
+    if website.has_services { "/run/espalier-public" } else { "public" }
 }
 
-pub(super) fn caddy(site: &Website) -> String {
-    let start = match &site.acme {
-        _ if site.is_behind_proxy => {
+pub(super) fn caddy(website: &Website) -> String {
+    let start = match &website.acme {
+        _ if website.is_behind_proxy => {
             "{\n\tadmin off\n}\nhttp://:7380 {\n\tbind 127.0.0.1\n".to_owned()
         }
-        Some(url) => format!("{} {{\n\ttls {{\n\t\tca \"{url}\"\n\t}}\n", site.name),
-        None => format!("{} {{\n", site.name),
+        Some(url) => format!("{} {{\n\ttls {{\n\t\tca \"{url}\"\n\t}}\n", website.name),
+        None => format!("{} {{\n", website.name),
     };
     let (mut routes, mut whip) = (Vec::new(), String::new());
     let any_of = |names: Vec<&str>| format!("({})", names.join("|"));
-    let ladders = site.ingested().filter(|it| it.has_lower_rendition);
+    let ladders = website.ingested().filter(|it| it.has_lower_rendition);
     routes.extend(ladders.map(|it| {
         (
             format!("^/live/{}/[^/]*$", it.name),
-            format!(include_str!("ladder.caddy"), segments = site.segments()),
+            format!(include_str!("ladder.caddy"), segments = website.segments()),
         )
     }));
-    if site.has_ingest() {
+    if website.has_ingest() {
         // Without the names, Caddy need not restart for a new stream. The node refuses unknown ones.
-        let names = match site.streams.iter().any(|it| it.proxied().is_some()) {
-            true => any_of(site.ingested().map(|it| it.name.as_str()).collect()),
+        let names = match website.streams.iter().any(|it| it.proxied().is_some()) {
+            true => any_of(website.ingested().map(|it| it.name.as_str()).collect()),
             false => "[a-z0-9-]+".to_owned(),
         };
         whip = format!(include_str!("whip.caddy"), names = names);
         let server = format!(
             include_str!("mediamtx.caddy"),
-            segments = site.segments(),
+            segments = website.segments(),
             uncached_errors = UNCACHED_ERRORS
         );
         routes.push((format!("^/live/{names}/[^/]*$"), server));
     }
-    routes.extend(site.streams.iter().filter_map(own_server));
+    routes.extend(website.streams.iter().filter_map(own_server));
     routes.dedup();
     let ask_node = include_str!("ask_node.caddy");
     let media = routes.iter().enumerate().map(|(n, (paths, server))| {
@@ -84,7 +84,7 @@ pub(super) fn caddy(site: &Website) -> String {
         )
     });
     let marks =
-        (!routes.is_empty()).then(|| format!(include_str!("marks.caddy"), marks = marks(site)));
+        (!routes.is_empty()).then(|| format!(include_str!("marks.caddy"), marks = marks(website)));
     format!(
         "{HEAD}\n{start}{whip}{}{TO_NODE}{OWN_ERRORS}}}\n{}",
         Vec::from_iter(media).concat(),
@@ -109,7 +109,7 @@ pub(super) fn ladder_script() -> String {
 }
 
 /// Returns the node's configuration: the user's own, with what it lacks.
-pub(super) fn node(site: &Website, mut own: Table) -> Result<String, Failure> {
+pub(super) fn node(website: &Website, mut own: Table) -> Result<String, Failure> {
     let listen = own.get("listen").and_then(Value::as_str);
     let is_elsewhere =
         listen.is_some_and(|it| !["127.0.0.1:7300", "0.0.0.0:7300", "[::]:7300"].contains(&it));
@@ -118,9 +118,9 @@ pub(super) fn node(site: &Website, mut own: Table) -> Result<String, Failure> {
             .because("this command sets up a single node at port 7300, behind Caddy")
             .next("remove these, or run `espalier channel create NAME --public --origin URL` for the node as it is"));
     }
-    own.insert("website".to_owned(), if site.has_services { SITE } else { "." }.into());
+    own.insert("website".to_owned(), if website.has_services { WEBSITE } else { "." }.into());
     if let (Value::Table(stun), Some(host)) =
-        (own.entry("stun").or_insert(Table::new().into()), &site.direct_host)
+        (own.entry("stun").or_insert(Table::new().into()), &website.direct_host)
     {
         stun.entry("host").or_insert(host.as_str().into());
         let networks = include_str!("cloudflare.txt").lines().skip(1);
@@ -130,24 +130,24 @@ pub(super) fn node(site: &Website, mut own: Table) -> Result<String, Failure> {
         add(&mut own, ("web", "origins"), "*");
     }
     if own.contains_key("origins") {
-        add(&mut own, ("origins", "allow"), &site.name);
+        add(&mut own, ("origins", "allow"), &website.name);
     }
     add(&mut own, ("locality", "proxies"), "127.0.0.1/32");
-    if site.streams.iter().any(Stream::is_served_here) {
-        let (url, marks) = (format!("https://{}", site.name), marks(site));
-        let proxied = site.streams.iter().find_map(Stream::proxied);
+    if website.streams.iter().any(Stream::is_served_here) {
+        let (url, marks) = (format!("https://{}", website.name), marks(website));
+        let proxied = website.streams.iter().find_map(Stream::proxied);
         let (whole_folders, upstream) =
             (proxied.is_none(), proxied.map_or("http://127.0.0.1:7310", |it| it.0));
         let section = toml::toml! { url = url upstream = upstream listen = "127.0.0.1:7312" whole_folders = whole_folders marks = marks };
         own.insert("web_server".to_owned(), section.into());
     }
-    if let Some(mbps) = site.capacity_mbps.filter(|it| *it > 0)
+    if let Some(mbps) = website.capacity_mbps.filter(|it| *it > 0)
         && let Value::Table(limits) = own.entry("limits").or_insert(Table::new().into())
     {
         limits.insert("origin_capacity_mbps".to_owned(), mbps.into());
     }
-    for stream in &site.streams {
-        if let Some(pattern) = site.pattern(stream) {
+    for stream in &website.streams {
+        if let Some(pattern) = website.pattern(stream) {
             add(&mut own, ("on_demand", "patterns"), &pattern);
             if let Some(Value::Table(section)) = own.get_mut("on_demand") {
                 section.entry("allow_on_wifi").or_insert(true.into());
@@ -156,8 +156,8 @@ pub(super) fn node(site: &Website, mut own: Table) -> Result<String, Failure> {
                 .viewer_address_parts()
                 .iter()
                 .for_each(|it| add(&mut own, ("on_demand", "viewer_address_parts"), it));
-        } else if !site.has_services && stream.is_served_here() {
-            add(&mut own, ("web_server", "public"), &site.source(stream));
+        } else if !website.has_services && stream.is_served_here() {
+            add(&mut own, ("web_server", "public"), &website.source(stream));
         }
     }
     Ok(format!("{HEAD}\n{own}"))
@@ -186,17 +186,17 @@ BindReadOnlyPaths={FOLDER}/hosts:/etc/hosts
 RuntimeDirectory=espalier-public
 RuntimeDirectoryPreserve=yes
 # The dashboard changes the streams.
-ReadWritePaths={SITE}
+ReadWritePaths={WEBSITE}
 "
     )
 }
 
 pub(super) fn media_unit(program: &Path) -> String {
-    let command = format!("\"{}\" {SITE}/{MEDIAMTX}", program.display());
+    let command = format!("\"{}\" {WEBSITE}/{MEDIAMTX}", program.display());
     unit("MediaMTX", &command, MEDIAMTX_ENVIRONMENT, "espalier-media")
 }
 
-/// Behind another web server, Caddy's own service cannot run, because its default site needs port 80.
+/// Behind another web server, Caddy's own service cannot run, because its default website needs port 80.
 pub(super) fn web_unit(program: &Path) -> String {
     let command =
         format!("\"{}\" run --adapter caddyfile --config {FOLDER}/site.caddy", program.display());

@@ -1,4 +1,4 @@
-//! The description of the site as it will be after this run.
+//! The description of the website as it will be after this run.
 
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown, symlink};
 use std::path::Path;
@@ -11,7 +11,7 @@ use super::deletion::Deletion;
 use super::{SetupArgs, plan, takeover};
 
 pub(super) struct Draft {
-    pub(super) site: Website,
+    pub(super) website: Website,
     folder: Folder,
     stored: Option<Website>,
     /// The streams before this run, also if they were taken over.
@@ -22,58 +22,61 @@ pub(super) struct Draft {
 
 impl Draft {
     pub(super) async fn new(args: &SetupArgs) -> Result<Self, Failure> {
-        let folder = Folder(args.files.clone().unwrap_or(plan::SITE.into()));
+        let folder = Folder(args.files.clone().unwrap_or(plan::WEBSITE.into()));
         let stored = folder
             .load()
             .or_usage(format!("cannot use {}", folder.0.join(DESCRIPTION).display()))?;
-        let mut site = match stored.clone() {
-            Some(site) => site,
+        let mut website = match stored.clone() {
+            Some(website) => website,
             None => takeover::describe(args).await?,
         };
-        site.has_services = args.files.is_none();
+        website.has_services = args.files.is_none();
         // A script or release 0.4.0 may have replaced the key in its own file.
         let key = String::from_utf8(folder.read(KEY).unwrap_or_default()).unwrap_or_default();
-        let first = site.streams.iter_mut().find(|it| it.origin.is_none());
+        let first = website.streams.iter_mut().find(|it| it.origin.is_none());
         if let Some((first, key)) = first.zip(key.split_whitespace().next()) {
             key.clone_into(&mut first.key);
         }
-        let before = site.streams.clone();
-        let (chosen, poster) = args.apply(&mut site).await?;
-        Ok(Self { site, folder, stored, before, chosen, poster })
+        let before = website.streams.clone();
+        let (chosen, poster) = args.apply(&mut website).await?;
+        Ok(Self { website, folder, stored, before, chosen, poster })
     }
 
     /// Returns the stream that this run is about.
     pub(super) fn stream(&self) -> &Stream {
-        &self.site.streams[self.chosen]
+        &self.website.streams[self.chosen]
     }
 
     /// Returns the recordings that the node would delete because of this run.
     pub(super) fn deletion(&self) -> Result<Option<Deletion>, Failure> {
         let keeps_all = self.stored.as_ref().is_some_and(|old| {
-            old.recording_limit_bytes() <= self.site.recording_limit_bytes()
-                && old.streams.iter().all(|stream| self.site.stream(&stream.name).is_some())
+            old.recording_limit_bytes() <= self.website.recording_limit_bytes()
+                && old.streams.iter().all(|stream| self.website.stream(&stream.name).is_some())
         });
         if keeps_all {
             return Ok(None);
         }
-        let data_dir =
-            if self.site.has_services { plan::data_dir()? } else { self.folder.0.join(plan::DATA) };
-        let deletion = Deletion::of(&data_dir, |archive| archive.unwanted(&self.site));
+        let data_dir = if self.website.has_services {
+            plan::data_dir()?
+        } else {
+            self.folder.0.join(plan::DATA)
+        };
+        let deletion = Deletion::of(&data_dir, |archive| archive.unwanted(&self.website));
         // A first run may come from a user who cannot read the node's data, and there are rarely recordings.
         Ok(deletion.filter(|found| self.stored.is_some() || matches!(found, Deletion::Known(_))))
     }
 
     pub(super) fn store(&self) -> Result<(), Failure> {
         let failure = format!("cannot write to {}", self.folder.0.display());
-        if self.site.has_services {
+        if self.website.has_services {
             give_to_node(&self.folder.0, &plan::data_dir()?).or_fail(&failure)?;
         }
         self.folder
-            .store(self.stored.as_ref(), &self.site, self.poster.as_ref())
+            .store(self.stored.as_ref(), &self.website, self.poster.as_ref())
             .or_fail(&failure)?;
         // Scripts and release 0.4.0 read the key here.
         let link = Path::new(plan::FOLDER).join(KEY);
-        if self.site.has_services && self.site.has_ingest() && !link.is_symlink() {
+        if self.website.has_services && self.website.has_ingest() && !link.is_symlink() {
             drop(fs::remove_file(&link));
             symlink(self.folder.0.join(KEY), link).or_fail(&failure)?;
         }
@@ -91,15 +94,15 @@ fn give_to_node(folder: &Path, data_dir: &Path) -> io::Result<()> {
 /// Lists the changes.
 impl fmt::Display for Draft {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (site, stream) = (&self.site, self.stream());
-        if self.stored.as_ref() != Some(site) {
-            let files = [Some(DESCRIPTION), site.has_ingest().then_some(MEDIAMTX)];
+        let (website, stream) = (&self.website, self.stream());
+        if self.stored.as_ref() != Some(website) {
+            let files = [Some(DESCRIPTION), website.has_ingest().then_some(MEDIAMTX)];
             files
                 .iter()
                 .flatten()
                 .try_for_each(|it| writeln!(out, "  write {}", self.folder.0.join(it).display()))?;
         }
-        for gone in self.before.iter().filter(|it| site.stream(&it.name).is_none()) {
+        for gone in self.before.iter().filter(|it| website.stream(&it.name).is_none()) {
             writeln!(
                 out,
                 "  remove the stream `{}`, with its key, link and recordings",
@@ -112,7 +115,7 @@ impl fmt::Display for Draft {
             writeln!(
                 out,
                 "  make the streams at {} public",
-                site.pattern(stream).unwrap_or_default()
+                website.pattern(stream).unwrap_or_default()
             )?;
         }
         let access = if has_password { "only with the new password" } else { "without a password" };
@@ -130,8 +133,8 @@ impl fmt::Display for Draft {
             writeln!(out, "  {} recording `{name}`", if was_recorded { "stop" } else { "start" })?;
         }
         let old_limit = self.stored.as_ref().and_then(|it| it.recording_limit_mb);
-        if stream.is_recorded && !was_recorded || site.recording_limit_mb != old_limit {
-            let gigabytes = site.recording_limit_bytes() as f64 / 1e9;
+        if stream.is_recorded && !was_recorded || website.recording_limit_mb != old_limit {
+            let gigabytes = website.recording_limit_bytes() as f64 / 1e9;
             writeln!(out, "  delete the oldest recordings whenever all exceed {gigabytes} GB")?;
         }
         if before.is_some_and(|it| it.key != stream.key) {

@@ -8,21 +8,21 @@ In Cloudflare, set SSL/TLS to \"Full (strict)\" and turn on gRPC under Network. 
 ";
 
 /// `token` is the admin token, if the node has been started.
-pub(super) fn text(site: &Website, stream: &Stream, token: Option<&str>) -> String {
+pub(super) fn text(website: &Website, stream: &Stream, token: Option<&str>) -> String {
     let mut shown = stream.clone();
     if shown.is_placeholder() {
         "NAME".clone_into(&mut shown.name);
     }
-    let (name, link, source) = (&site.name, site.link(&shown), site.source(&shown));
+    let (name, link, source) = (&website.name, website.link(&shown), website.source(&shown));
     let (encoder, embed) =
-        (site.encoder(stream).map(for_obs).unwrap_or_default(), site.embed_code(&shown));
-    let attribute = site
+        (website.encoder(stream).map(for_obs).unwrap_or_default(), website.embed_code(&shown));
+    let attribute = website
         .pattern(stream)
         .map_or(format!(" data-channel=\"{}\"", stream.name), |_| String::new());
     let login = token.map_or("    (log in with the token in data/admin.token)".to_owned(), |it| {
         format!("#token={it}")
     });
-    let ports = match site.has_ingest() {
+    let ports = match website.has_ingest() {
         true => "TCP 80, 443, 1935; UDP 3478, 3479, and 8890 for SRT or 8189 for WHIP",
         false => "TCP 80, 443; UDP 3478, 3479",
     };
@@ -30,9 +30,9 @@ pub(super) fn text(site: &Website, stream: &Stream, token: Option<&str>) -> Stri
         stream.password.as_ref().map(|_| {
             "\nViewers need the password. Only the link and the iframe ask for it.\n".to_owned()
         }),
-        others(site, stream),
-        site.is_behind_proxy.then(|| format!(include_str!("behind_proxy.txt"), name = name)),
-        site.direct_host.as_ref().map(|_| CLOUDFLARE.to_owned()),
+        others(website, stream),
+        website.is_behind_proxy.then(|| format!(include_str!("behind_proxy.txt"), name = name)),
+        website.direct_host.as_ref().map(|_| CLOUDFLARE.to_owned()),
     ];
     let more: String = more.into_iter().flatten().collect();
     format!(
@@ -68,9 +68,9 @@ Instead of RTMP:
     )
 }
 
-fn others(site: &Website, shown: &Stream) -> Option<String> {
-    let others = site.streams.iter().filter(|it| *it != shown && !it.is_placeholder());
-    let links = Vec::from_iter(others.map(|it| site.link(it))).join("\n  ");
+fn others(website: &Website, shown: &Stream) -> Option<String> {
+    let others = website.streams.iter().filter(|it| *it != shown && !it.is_placeholder());
+    let links = Vec::from_iter(others.map(|it| website.link(it))).join("\n  ");
     (!links.is_empty())
         .then(|| format!("\nYour other streams; `--channel NAME` shows their keys:\n  {links}\n"))
 }

@@ -40,15 +40,15 @@ pub(super) fn check_systemd() -> Result<(), Failure> {
     }
 }
 
-/// Returns the services that a site needs.
-pub(super) fn services(site: &Website) -> Vec<&'static str> {
-    let web = if site.is_behind_proxy { WEB } else { CADDY };
-    [ORCHESTRATOR, web].into_iter().chain(site.has_ingest().then_some(MEDIA)).collect()
+/// Returns the services that a website needs.
+pub(super) fn services(website: &Website) -> Vec<&'static str> {
+    let web = if website.is_behind_proxy { WEB } else { CADDY };
+    [ORCHESTRATOR, web].into_iter().chain(website.has_ingest().then_some(MEDIA)).collect()
 }
 
 /// Names all programs that are missing and all ports that are taken. Returns MediaMTX, if it is needed.
-pub(super) fn check(site: &Website) -> Result<Option<PathBuf>, Failure> {
-    let (mut obstacles, needs_media) = (Vec::new(), site.has_ingest());
+pub(super) fn check(website: &Website) -> Result<Option<PathBuf>, Failure> {
+    let (mut obstacles, needs_media) = (Vec::new(), website.has_ingest());
     if find(CADDY).is_none() {
         obstacles.push("Caddy is missing: run `sudo apt install caddy`".to_owned());
     }
@@ -62,11 +62,12 @@ pub(super) fn check(site: &Website) -> Result<Option<PathBuf>, Failure> {
                 .to_owned(),
         );
     }
-    if site.streams.iter().any(|it| it.has_lower_rendition) && find("ffmpeg").is_none() {
+    if website.streams.iter().any(|it| it.has_lower_rendition) && find("ffmpeg").is_none() {
         obstacles.push("a lower rendition needs ffmpeg: run `sudo apt install ffmpeg`".to_owned());
     }
     let has_stun = Path::new(plan::NODE).exists() || plan::own_node()?.contains_key("stun");
-    for (service, protocol, ports) in PORTS.into_iter().filter(|it| services(site).contains(&it.0))
+    for (service, protocol, ports) in
+        PORTS.into_iter().filter(|it| services(website).contains(&it.0))
     {
         let is_ours = |port| match (service, protocol) {
             (ORCHESTRATOR, "UDP") => has_stun,

@@ -39,37 +39,41 @@ pub(crate) async fn run(args: SetupArgs) -> Result<(), Failure> {
 }
 
 async fn install(mut draft: Draft, args: &SetupArgs) -> Result<(), Failure> {
-    machine::check(&draft.site)?.as_deref().and_then(faults::of_program).into_iter().for_each(say);
-    channel::check_name(&draft.site, draft.stream()).await?;
+    machine::check(&draft.website)?
+        .as_deref()
+        .and_then(faults::of_program)
+        .into_iter()
+        .for_each(say);
+    channel::check_name(&draft.website, draft.stream()).await?;
     let Some(plan) = agreed_plan(&mut draft, args, Plan::install)? else { return Ok(()) };
     plan.apply(|| draft.store())?;
-    let (site, stream) = (&draft.site, draft.stream());
-    if channel::publish(site, stream).await? {
+    let (website, stream) = (&draft.website, draft.stream());
+    if channel::publish(website, stream).await? {
         say(format!(
             "the channel stays private: `espalier channel update {} --public` opens it",
             stream.name
         ));
     }
     // A pattern would make the stream public once its private channel is gone.
-    let has_patterns =
-        site.streams.iter().any(Stream::has_pattern) || plan::own_node()?.contains_key("on_demand");
+    let has_patterns = website.streams.iter().any(Stream::has_pattern)
+        || plan::own_node()?.contains_key("on_demand");
     if args.remove && !has_patterns {
         channel::withdraw(args.channel.as_deref()).await?;
     }
-    if !site.is_behind_proxy {
-        say(format!("waiting for the certificate of {}", site.name));
-        machine::await_https(&site.name).await?;
+    if !website.is_behind_proxy {
+        say(format!("waiting for the certificate of {}", website.name));
+        machine::await_https(&website.name).await?;
     }
     plan.check_services()?;
-    print(instructions::text(site, stream, Some(&channel::admin_token()?)))
+    print(instructions::text(website, stream, Some(&channel::admin_token()?)))
 }
 
 async fn undo(args: &SetupArgs) -> Result<(), Failure> {
     if !Path::new(plan::FOLDER).exists() {
         return print("Nothing is set up.");
     }
-    let site = Folder(plan::SITE.into()).load().ok().flatten();
-    if args.channel.is_some() && site.is_some_and(|it| it.streams.len() > 1) {
+    let website = Folder(plan::WEBSITE.into()).load().ok().flatten();
+    if args.channel.is_some() && website.is_some_and(|it| it.streams.len() > 1) {
         return Err(
             Failure::usage("--undo removes all streams").next("--remove removes only this one")
         );
@@ -91,26 +95,26 @@ async fn undo(args: &SetupArgs) -> Result<(), Failure> {
 }
 
 fn write_files(mut draft: Draft, folder: &Path, args: &SetupArgs) -> Result<(), Failure> {
-    let Some(plan) = agreed_plan(&mut draft, args, |site| Plan::files(site, folder))? else {
+    let Some(plan) = agreed_plan(&mut draft, args, |website| Plan::files(website, folder))? else {
         return Ok(());
     };
     plan.apply(|| draft.store())?;
-    let (site, stream) = (&draft.site, draft.stream());
+    let (website, stream) = (&draft.website, draft.stream());
     say(format!(
         "Run these in {}, or restart them if the Caddyfile or node.toml has changed:\n  espalier-orchestrator --config node.toml\n  caddy run --config Caddyfile",
         folder.display()
     ));
-    if site.has_ingest() {
+    if website.has_ingest() {
         say(format!("  {} mediamtx mediamtx.yml", configuration::MEDIAMTX_ENVIRONMENT));
         faults::of_program(Path::new("mediamtx")).into_iter().for_each(say);
     }
-    if site.pattern(stream).is_none() && stream.password.is_none() {
-        let (channel, source) = (&stream.name, site.source(stream));
+    if website.pattern(stream).is_none() && stream.password.is_none() {
+        let (channel, source) = (&stream.name, website.source(stream));
         say(format!(
             "  ESPALIER_TOKEN=$(cat data/admin.token) espalier channel create {channel} --public --origin '{source}'"
         ));
     }
-    print(instructions::text(site, stream, None))
+    print(instructions::text(website, stream, None))
 }
 
 /// Returns the plan to apply, or `None` in a dry run. If a person enters a capacity, it is made anew.
@@ -120,14 +124,15 @@ fn agreed_plan(
     planner: impl Fn(&Website) -> Result<Plan, Failure>,
 ) -> Result<Option<Plan>, Failure> {
     loop {
-        let plan = planner(&draft.site)?;
-        let lacks_capacity = draft.stream().is_served_here() && draft.site.capacity_mbps.is_none();
+        let plan = planner(&draft.website)?;
+        let lacks_capacity =
+            draft.stream().is_served_here() && draft.website.capacity_mbps.is_none();
         let changes = Some(format!("{draft}{plan}")).filter(|it| !it.is_empty());
         let changes = changes.as_deref().map_or("  leave all files as they are", str::trim_end);
         match ask(changes, draft.deletion()?.as_ref(), args, lacks_capacity)? {
             Answer::Yes => return Ok(Some(plan)),
             Answer::DryRun => return Ok(None),
-            Answer::Capacity(mbps) => draft.site.capacity_mbps = Some(mbps),
+            Answer::Capacity(mbps) => draft.website.capacity_mbps = Some(mbps),
         }
     }
 }

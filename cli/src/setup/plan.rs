@@ -15,7 +15,7 @@ use super::machine::{self, CADDY, MEDIA, ORCHESTRATOR, WEB, is_active, systemctl
 
 pub(super) const FOLDER: &str = "/etc/espalier/setup";
 /// The part of it that the node may change.
-pub(super) const SITE: &str = "/etc/espalier/setup/site";
+pub(super) const WEBSITE: &str = "/etc/espalier/setup/site";
 /// The user's configuration, and the one that is made from it. Relative paths mean the same in both.
 const OWN_NODE: &str = "/etc/espalier/node.toml";
 pub(super) const NODE: &str = "/etc/espalier/node-setup.toml";
@@ -57,9 +57,9 @@ pub(super) fn data_dir() -> Result<PathBuf, Failure> {
 }
 
 impl Plan {
-    pub(super) fn install(site: &Website) -> Result<Self, Failure> {
-        let mut plan = Self::for_services(Some(site))?;
-        plan.enabled = machine::services(site);
+    pub(super) fn install(website: &Website) -> Result<Self, Failure> {
+        let mut plan = Self::for_services(Some(website))?;
+        plan.enabled = machine::services(website);
         plan.restarted.extend(plan.enabled.iter().filter(|it| !is_active(it)));
         Ok(plan)
     }
@@ -68,8 +68,9 @@ impl Plan {
         Self::for_services(None)
     }
 
-    fn for_services(site: Option<&Website>) -> Result<Self, Failure> {
-        let (folder, needed) = (Path::new(FOLDER), site.map(machine::services).unwrap_or_default());
+    fn for_services(website: Option<&Website>) -> Result<Self, Failure> {
+        let (folder, needed) =
+            (Path::new(FOLDER), website.map(machine::services).unwrap_or_default());
         let caddyfile = match (read(Path::new(CADDYFILE))?, needed.contains(&CADDY)) {
             (text, false) => text.map(|it| it.replace(IMPORT, "")),
             (Some(text), true) if text.contains(IMPORT) => Some(text),
@@ -83,17 +84,17 @@ impl Plan {
             (
                 ORCHESTRATOR,
                 NODE.into(),
-                site.map(|it| configuration::node(it, own_node()?)).transpose()?,
+                website.map(|it| configuration::node(it, own_node()?)).transpose()?,
             ),
             (
                 ORCHESTRATOR,
                 NODE_UNIT.into(),
-                site.map(|_| configuration::node_unit(&program(ORCHESTRATOR))),
+                website.map(|_| configuration::node_unit(&program(ORCHESTRATOR))),
             ),
             (
                 ORCHESTRATOR,
                 folder.join("hosts"),
-                site.map(|it| format!("127.0.0.1 {}\n{hosts}", it.name)),
+                website.map(|it| format!("127.0.0.1 {}\n{hosts}", it.name)),
             ),
             // Release 0.4.0 kept it here.
             (MEDIA, folder.join(MEDIAMTX), None),
@@ -103,7 +104,7 @@ impl Plan {
             (
                 if web { WEB } else { CADDY },
                 folder.join("site.caddy"),
-                site.map(configuration::caddy),
+                website.map(configuration::caddy),
             ),
             (CADDY, CADDYFILE.into(), caddyfile),
         ];
@@ -124,15 +125,18 @@ impl Plan {
     }
 
     /// Plans the configurations of programs that run in `folder`.
-    pub(super) fn files(site: &Website, folder: &Path) -> Result<Self, Failure> {
+    pub(super) fn files(website: &Website, folder: &Path) -> Result<Self, Failure> {
         let own = toml::toml! { data_dir = DATA listen = "127.0.0.1:7300" };
         let mut plan = Self::default();
-        plan.change(folder.join("node.toml"), Some(configuration::node(site, own)?))?;
-        plan.change(folder.join("Caddyfile"), Some(configuration::caddy(site)))?;
-        if site.streams.iter().any(|it| it.has_lower_rendition) {
-            plan.change(folder.join(site.ladder_script()), Some(configuration::ladder_script()))?;
+        plan.change(folder.join("node.toml"), Some(configuration::node(website, own)?))?;
+        plan.change(folder.join("Caddyfile"), Some(configuration::caddy(website)))?;
+        if website.streams.iter().any(|it| it.has_lower_rendition) {
+            plan.change(
+                folder.join(website.ladder_script()),
+                Some(configuration::ladder_script()),
+            )?;
         }
-        let mediamtx = site.has_ingest().then(|| folder.join(MEDIAMTX));
+        let mediamtx = website.has_ingest().then(|| folder.join(MEDIAMTX));
         for path in plan.changes.iter().map(|it| &it.path).chain(&mediamtx) {
             if read(path)?.is_some_and(|it| !it.starts_with(HEAD)) {
                 let problem = format!("{} exists, and is not from this command", path.display());
@@ -150,7 +154,7 @@ impl Plan {
         Ok(differs)
     }
 
-    /// Makes the changes. If Caddy would refuse them, the files are put back, so its other sites go on.
+    /// Makes the changes. If Caddy would refuse them, the files are put back, so its other websites go on.
     /// `store` writes the description before the services start.
     pub(super) fn apply(&self, store: impl FnOnce() -> Result<(), Failure>) -> Result<(), Failure> {
         self.stopped.iter().try_for_each(|it| systemctl(&["disable", "--now", it]))?;

@@ -1,4 +1,4 @@
-//! Describes a site of release 0.4.0, which stored nothing but the generated configurations.
+//! Describes a website of release 0.4.0, which stored nothing but the generated configurations.
 
 use std::fs::read_to_string;
 use std::path::Path;
@@ -15,38 +15,40 @@ pub(super) async fn describe(args: &SetupArgs) -> Result<Website, Failure> {
     let read = |name| read_to_string(folder.join(name)).unwrap_or_default();
     let [caddy, node] =
         files.map_or(["site.caddy", plan::NODE], |_| ["Caddyfile", "node.toml"]).map(read);
-    let mut site = Website::new(files.is_none());
-    let Some(name) = between(&caddy, &format!("{HEAD}\n"), " {") else { return Ok(site) };
-    name.clone_into(&mut site.name);
-    site.acme = between(&caddy, "ca \"", "\"").map(String::from);
+    let mut website = Website::new(files.is_none());
+    let Some(name) = between(&caddy, &format!("{HEAD}\n"), " {") else { return Ok(website) };
+    name.clone_into(&mut website.name);
+    website.acme = between(&caddy, "ca \"", "\"").map(String::from);
     if caddy.contains("reverse_proxy 127.0.0.1:7310") {
         let mediamtx = read(MEDIAMTX);
         let mut stream = Stream::new(between(&mediamtx, "  live/", ":").unwrap_or(DEFAULT_STREAM));
         read(KEY).split_whitespace().take(1).for_each(|key| key.clone_into(&mut stream.key));
-        site.low_latency = mediamtx.contains("hlsVariant: lowLatency");
-        site.streams.push(stream);
-        return Ok(site);
+        website.low_latency = mediamtx.contains("hlsVariant: lowLatency");
+        website.streams.push(stream);
+        return Ok(website);
     }
     let has_sessions = node.contains("session=");
-    let own = if site.has_services { last_pattern(&plan::own_node()?) } else { None };
+    let own = if website.has_services { last_pattern(&plan::own_node()?) } else { None };
     let added =
         last_pattern(&node.parse().unwrap_or_default()).filter(|it| Some(it) != own.as_ref());
     let origin = proxied_origin(&caddy).or(added);
     let stream = Stream { origin, has_sessions, ..Stream::new(args.stream_with_origin()) };
-    if site.has_services && !stream.has_pattern() {
+    if website.has_services && !stream.has_pattern() {
         // Only the node knows the channels' names.
         for (name, source) in channel::sources().await? {
-            let origin = match source.starts_with(&format!("https://{}/", site.name)) {
-                true => stream.origin.clone().filter(|_| source == site.source(&stream)),
+            let origin = match source.starts_with(&format!("https://{}/", website.name)) {
+                true => stream.origin.clone().filter(|_| source == website.source(&stream)),
                 false => Some(source),
             };
-            site.streams.extend(origin.is_some().then(|| Stream { origin, ..Stream::new(&name) }));
+            website
+                .streams
+                .extend(origin.is_some().then(|| Stream { origin, ..Stream::new(&name) }));
         }
     }
-    if site.streams.is_empty() && stream.origin.is_some() {
-        site.streams.push(stream);
+    if website.streams.is_empty() && stream.origin.is_some() {
+        website.streams.push(stream);
     }
-    Ok(site)
+    Ok(website)
 }
 
 fn between<'a>(text: &'a str, before: &str, after: &str) -> Option<&'a str> {

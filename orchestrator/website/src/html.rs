@@ -15,8 +15,8 @@ impl WebsiteHost {
     pub(crate) async fn player_page(&self, page: &str, name: &str) -> String {
         let about = self.about(name, &HeaderMap::new()).await;
         let text = |key| about[key].as_str().unwrap_or_default();
-        let image = self.site().zip(about["poster"].as_str());
-        let image = image.map(|(site, path)| format!("https://{}{path}", site.name));
+        let image = self.website().zip(about["poster"].as_str());
+        let image = image.map(|(website, path)| format!("https://{}{path}", website.name));
         let head = head(text("title"), text("description"), &image.unwrap_or_default());
         let data = about.to_string().replace('<', "\\u003c");
         let data = format!("<script type=\"application/json\" id=\"about\">{data}</script>");
@@ -24,15 +24,15 @@ impl WebsiteHost {
     }
 
     /// Completes the home page. It omits the streams that need a token.
-    pub(crate) fn home_page(&self, page: &str, site: &Website) -> String {
-        let listed = site.streams.iter().filter(|it| !it.is_placeholder());
+    pub(crate) fn home_page(&self, page: &str, website: &Website) -> String {
+        let listed = website.streams.iter().filter(|it| !it.is_placeholder());
         let listed = listed.filter(|it| it.password.is_some() || self.is_public(&it.name));
         let list = match listed.map(item).collect::<String>().as_str() {
             "" => "<p>To watch a stream here, you need its link.</p>".to_owned(),
             items => format!("<ul class=\"streams\">{items}</ul>"),
         };
-        let page = page.replacen(TITLE, &head(&site.name, "Live streams", ""), 1);
-        page.replacen(STREAMS, &format!("<h1>{}</h1>{list}", site.name), 1)
+        let page = page.replacen(TITLE, &head(&website.name, "Live streams", ""), 1);
+        page.replacen(STREAMS, &format!("<h1>{}</h1>{list}", website.name), 1)
     }
 }
 

@@ -55,7 +55,7 @@ pub fn install(folder: Option<&Path>, node: &NodeParts<'_>, additions: &mut Addi
 pub(crate) struct WebsiteHost {
     /// Locked while the description is loaded or changed.
     folder: Option<tokio::sync::Mutex<Folder>>,
-    site: Mutex<Option<Arc<Website>>>,
+    website: Mutex<Option<Arc<Website>>>,
     uplink: Mutex<Uplink>,
     capacity_bps: Option<u64>,
     pattern: Option<StreamPattern>,
@@ -77,15 +77,15 @@ pub(crate) struct WebsiteHost {
 impl WebsiteHost {
     fn new(folder: Option<&Path>, node: &NodeParts<'_>) -> Arc<Self> {
         let config = node.config;
-        let archive = folder.map(|website| {
-            let path = config.data_dir.as_deref().unwrap_or(website).join(RECORDINGS);
+        let archive = folder.map(|folder| {
+            let path = config.data_dir.as_deref().unwrap_or(folder).join(RECORDINGS);
             Archive::open(path, |recording, error| {
                 tracing::error!(recording, %error, "a recording's index cannot be read");
             })
         });
         let folder = folder.map(|path| Folder(path.to_owned()));
         Arc::new(Self {
-            site: Mutex::new(folder.as_ref().and_then(|it| it.load().ok()?).map(Arc::new)),
+            website: Mutex::new(folder.as_ref().and_then(|it| it.load().ok()?).map(Arc::new)),
             folder: folder.map(tokio::sync::Mutex::new),
             uplink: Mutex::default(),
             capacity_bps: config.limits.origin_capacity_bps,
@@ -103,8 +103,8 @@ impl WebsiteHost {
         })
     }
 
-    pub(crate) fn site(&self) -> Option<Arc<Website>> {
-        lock(&self.site).clone()
+    pub(crate) fn website(&self) -> Option<Arc<Website>> {
+        lock(&self.website).clone()
     }
 
     /// Follows the description and the uplink. If a description cannot be read, the last one stays in force.
@@ -124,13 +124,13 @@ impl WebsiteHost {
 
     async fn reload(&self, folder: &Folder) -> Result<(), Status> {
         let folder = folder.clone();
-        let site = Arc::new(blocking(move || folder.load()).await??.ok_or_else(no_website)?);
-        *lock(&self.site) = Some(Arc::clone(&site));
+        let website = Arc::new(blocking(move || folder.load()).await??.ok_or_else(no_website)?);
+        *lock(&self.website) = Some(Arc::clone(&website));
         let mut applied = Ok(());
-        for stream in &site.streams {
-            applied = applied.and(Box::pin(self.apply_password(&site, stream)).await);
+        for stream in &website.streams {
+            applied = applied.and(Box::pin(self.apply_password(&website, stream)).await);
         }
-        applied.and(Box::pin(self.apply_recordings(&site)).await)
+        applied.and(Box::pin(self.apply_recordings(&website)).await)
     }
 
     fn url(&self, path: &str) -> Option<Url> {
@@ -145,8 +145,8 @@ impl WebsiteHost {
     }
 
     fn described_source(&self, name: &str) -> Option<String> {
-        let site = self.site()?;
-        Some(site.pattern(site.stream(name)?)?.replace("{name}", name))
+        let website = self.website()?;
+        Some(website.pattern(website.stream(name)?)?.replace("{name}", name))
     }
 
     /// Whether newcomers should get the stream from other viewers.
@@ -169,8 +169,8 @@ impl StreamHost for WebsiteHost {
     }
 
     fn ingest_host(&self, name: &str) -> Option<String> {
-        let site = self.site()?;
-        site.stream(name)?.origin.is_none().then(|| site.ingest_host().to_owned())
+        let website = self.website()?;
+        website.stream(name)?.origin.is_none().then(|| website.ingest_host().to_owned())
     }
 
     fn is_uplink_full(&self) -> bool {

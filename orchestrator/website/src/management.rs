@@ -48,24 +48,24 @@ impl WebsiteHost {
 
     /// Returns null on a node without a website.
     fn overview(&self, head: &Parts) -> Result<Value, Status> {
-        let Some(site) = self.site() else { return Ok(Value::Null) };
+        let Some(website) = self.website() else { return Ok(Value::Null) };
         let caller = self.manager(head)?;
         let is_own = |it: &&Stream| it.name.parse().is_ok_and(|id| caller.grant.reaches(&id));
-        let streams = site.streams.iter().filter(is_own).filter(|it| !it.is_placeholder());
+        let streams = website.streams.iter().filter(is_own).filter(|it| !it.is_placeholder());
         Ok(json!({
             "capacity_bps": self.capacity_bps,
             "uplink_bps": espalier_orchestrator_node::lock(&self.uplink).bps(),
             "storage": {
                 "used_bytes": self.archive.all().iter().map(|it| it.bytes).sum::<u64>(),
-                "limit_bytes": site.recording_limit_bytes(),
+                "limit_bytes": website.recording_limit_bytes(),
                 "free_bytes": self.archive.free_bytes(),
                 "problem": *espalier_orchestrator_node::lock(&self.recording_problem),
             },
-            "streams": Vec::from_iter(streams.map(|it| self.describe(&site, it))),
+            "streams": Vec::from_iter(streams.map(|it| self.describe(&website, it))),
         }))
     }
 
-    fn describe(&self, site: &Website, stream: &Stream) -> Value {
+    fn describe(&self, website: &Website, stream: &Stream) -> Value {
         let claims = Claims::new(&stream.name, time(), DOWNLOAD_TTL);
         json!({
             "name": stream.name,
@@ -74,26 +74,26 @@ impl WebsiteHost {
             "poster": poster_path(stream),
             "has_password": stream.password.is_some(),
             "is_public": self.is_public(&stream.name),
-            "link": site.link(stream),
-            "embed_code": site.embed_code(stream),
-            "source": site.source(stream),
-            "encoder": site.encoder(stream),
+            "link": website.link(stream),
+            "embed_code": website.embed_code(stream),
+            "source": website.source(stream),
+            "encoder": website.encoder(stream),
             "is_recorded": stream.is_recorded,
-            "recordings": self.recordings(site, stream),
+            "recordings": self.recordings(website, stream),
             "download_token": issue(&self.access.keys.borrow().issuer, &claims).ok(),
             "now": self.channel(&stream.name).map(|it| figures(&it, stream)),
         })
     }
 
     /// Lists a stream's recordings, newest first.
-    fn recordings(&self, site: &Website, stream: &Stream) -> Vec<Value> {
-        let next = self.archive.beyond(site.recording_limit_bytes() / 100 * WARNING_PERCENT);
+    fn recordings(&self, website: &Website, stream: &Stream) -> Vec<Value> {
+        let next = self.archive.beyond(website.recording_limit_bytes() / 100 * WARNING_PERCENT);
         let own = self.archive.all().into_iter().rev().filter(|it| it.stream == stream.name);
         Vec::from_iter(own.map(|it| {
             json!({
                 "id": it.id,
                 "title": it.title,
-                "link": format!("https://{}/watch/{}", site.name, it.id),
+                "link": format!("https://{}/watch/{}", website.name, it.id),
                 "download": it.path("download"),
                 "started_ms": it.started_ms,
                 "duration_ms": it.duration_ms(),
@@ -136,11 +136,15 @@ impl WebsiteHost {
         let folder = turn.clone();
         let store = move || {
             let before = folder.load()?.ok_or_else(no_website)?;
-            let mut site = before.clone();
-            let stream = site.streams.iter_mut().find(|it| it.name == name).ok_or_else(unknown)?;
+            let mut website = before.clone();
+            let stream =
+                website.streams.iter_mut().find(|it| it.name == name).ok_or_else(unknown)?;
             stream.poster = poster.as_ref().map(|it| it.file.clone()).or(stream.poster.take());
-            change.apply(stream).and_then(|()| site.check()).map_err(Status::invalid_argument)?;
-            let stored = folder.store(Some(&before), &site, poster.as_ref());
+            change
+                .apply(stream)
+                .and_then(|()| website.check())
+                .map_err(Status::invalid_argument)?;
+            let stored = folder.store(Some(&before), &website, poster.as_ref());
             stored.map_err(|error| Status::unavailable(format!("cannot save the change: {error}")))
         };
         blocking(store).await??;

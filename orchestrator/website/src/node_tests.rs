@@ -15,7 +15,7 @@ use reqwest::{Method, RequestBuilder};
 use serde_json::{Value, json};
 use tonic::Code;
 
-struct Site {
+struct TestWebsite {
     node: TestNode,
     /// Where the node answers the web server.
     check: String,
@@ -40,16 +40,16 @@ async fn value(request: RequestBuilder) -> Value {
     serde_json::from_str(&text).expect(&text)
 }
 
-impl Site {
+impl TestWebsite {
     async fn start() -> Self {
         Self::behind("https://tv.localhost").await
     }
 
     async fn behind(web_server: &str) -> Self {
-        let (folder, mut site) = (tempfile::tempdir().unwrap(), Website::new(true));
-        (site.name, site.streams) =
+        let (folder, mut website) = (tempfile::tempdir().unwrap(), Website::new(true));
+        (website.name, website.streams) =
             ("tv.localhost".into(), ["club", "youth"].map(Stream::new).into());
-        Folder(folder.path().into()).store(None, &site, None).unwrap();
+        Folder(folder.path().into()).store(None, &website, None).unwrap();
         Self::open(folder, web_server).await
     }
 
@@ -82,8 +82,8 @@ impl Site {
     async fn recordings<const N: usize>(&self, seconds: [u64; N]) -> [String; N] {
         until(|| async {
             let token = self.node.node.admin_token().unwrap();
-            let site = value(self.request(Method::GET, "/website").bearer_auth(token)).await;
-            let all = site["streams"][0]["recordings"].as_array().unwrap();
+            let website = value(self.request(Method::GET, "/website").bearer_auth(token)).await;
+            let all = website["streams"][0]["recordings"].as_array().unwrap();
             let lengths = all.iter().map(|it| it["duration_ms"].as_u64().unwrap() / 1_000);
             let id = |n: usize| all[n]["id"].as_str().unwrap().to_owned();
             lengths.eq(seconds).then(|| std::array::from_fn(id))
@@ -112,51 +112,54 @@ impl Site {
 
 #[tokio::test]
 async fn a_password_protects_media_and_trees_until_it_changes() {
-    let site = Site::start().await;
-    site.change(json!({ "password": "grün & blau" })).await;
-    assert_eq!(site.media("public").await, 401);
-    assert_eq!(site.state("public", "stranger").await["viewers"], Value::Null);
-    assert_eq!(send(site.log_in("grün")).await.0, 401);
+    let website = TestWebsite::start().await;
+    website.change(json!({ "password": "grün & blau" })).await;
+    assert_eq!(website.media("public").await, 401);
+    assert_eq!(website.state("public", "stranger").await["viewers"], Value::Null);
+    assert_eq!(send(website.log_in("grün")).await.0, 401);
     for _ in 0..20 {
-        assert_eq!(send(site.log_in("grün & blau")).await.0, 200);
+        assert_eq!(send(website.log_in("grün & blau")).await.0, 200);
     }
-    let answer = value(site.log_in("grün & blau ")).await;
+    let answer = value(website.log_in("grün & blau ")).await;
     let token = answer["token"].as_str().unwrap();
-    let mut peer = FakePeer::join(&site.node, token, open("club", 1)).await.unwrap();
-    site.change(json!({ "password": "grün & blau", "title": "Club" })).await;
-    assert_eq!(site.media(token).await, 200);
-    site.state(token, "a").await;
-    assert_eq!(site.state(token, "b").await["viewers"], 2);
+    let mut peer = FakePeer::join(&website.node, token, open("club", 1)).await.unwrap();
+    website.change(json!({ "password": "grün & blau", "title": "Club" })).await;
+    assert_eq!(website.media(token).await, 200);
+    website.state(token, "a").await;
+    assert_eq!(website.state(token, "b").await["viewers"], 2);
     let opened =
-        site.node.channels().update_channel(espalier_test_node::change("club", true)).await;
+        website.node.channels().update_channel(espalier_test_node::change("club", true)).await;
     assert_eq!(opened.unwrap_err().code(), Code::InvalidArgument);
 
-    site.change(json!({ "password": "rot" })).await;
+    website.change(json!({ "password": "rot" })).await;
     assert_eq!(peer.end().await.code(), Code::PermissionDenied);
-    assert_eq!(site.media(token).await, 403);
-    assert_eq!(site.state(token, "a").await["admitted"], false);
+    assert_eq!(website.media(token).await, 403);
+    assert_eq!(website.state(token, "a").await["admitted"], false);
     for _ in 1..10 {
-        assert_eq!(send(site.log_in("grün & blau")).await.0, 401);
+        assert_eq!(send(website.log_in("grün & blau")).await.0, 401);
     }
-    assert_eq!(send(site.log_in("rot")).await.0, 429);
+    assert_eq!(send(website.log_in("rot")).await.0, 429);
 
-    site.change(json!({ "password": "" })).await;
-    assert_eq!(site.media("public").await, 204);
-    site.node.node.shutdown().await;
+    website.change(json!({ "password": "" })).await;
+    assert_eq!(website.media("public").await, 204);
+    website.node.node.shutdown().await;
 }
 
 #[tokio::test]
 async fn titles_stay_text_and_a_change_touches_only_what_it_names() {
-    let site = Site::start().await;
-    let stored = || Folder(site.folder.path().into()).load().unwrap().unwrap().streams;
+    let website = TestWebsite::start().await;
+    let stored = || Folder(website.folder.path().into()).load().unwrap().unwrap().streams;
     let before = stored();
-    site.change(json!({ "title": "\"Tom & </script><b>", "password": "x", "new_key": true })).await;
+    website
+        .change(json!({ "title": "\"Tom & </script><b>", "password": "x", "new_key": true }))
+        .await;
     assert!(stored()[0].key != before[0].key && stored()[1] == before[1]);
-    let changed = value(site.manage("/website/posters/club").body("GIF89a")).await;
+    let changed = value(website.manage("/website/posters/club").body("GIF89a")).await;
     let poster = changed["streams"][0]["poster"].as_str().unwrap();
-    assert_eq!(send(site.request(Method::GET, poster)).await.1, "GIF89a");
+    assert_eq!(send(website.request(Method::GET, poster)).await.1, "GIF89a");
     for path in ["/watch/club", "/embed/club", "/"] {
-        let (_, page) = send(site.request(Method::GET, path).header("host", "tv.localhost")).await;
+        let (_, page) =
+            send(website.request(Method::GET, path).header("host", "tv.localhost")).await;
         assert!(
             page.contains("&quot;Tom &amp; &lt;/script&gt;") && page.contains(poster),
             "{page}"
@@ -166,27 +169,27 @@ async fn titles_stay_text_and_a_change_touches_only_what_it_names() {
 
     let before = stored();
     for (request, status) in [
-        (site.request(Method::GET, "/website"), 401),
-        (site.request(Method::GET, "/player/posters/site.toml"), 404),
-        (site.request(Method::POST, "/website/streams/club").body(r#"{"password":""}"#), 401),
-        (site.manage("/website/posters/club").body("<svg/>"), 400),
-        (site.manage("/website/streams/club").body(r#"{"title":"a\nb","new_key":true}"#), 400),
-        (site.manage("/website/streams/none").body("{}"), 404),
+        (website.request(Method::GET, "/website"), 401),
+        (website.request(Method::GET, "/player/posters/site.toml"), 404),
+        (website.request(Method::POST, "/website/streams/club").body(r#"{"password":""}"#), 401),
+        (website.manage("/website/posters/club").body("<svg/>"), 400),
+        (website.manage("/website/streams/club").body(r#"{"title":"a\nb","new_key":true}"#), 400),
+        (website.manage("/website/streams/none").body("{}"), 404),
     ] {
         assert_eq!(send(request).await.0, status);
     }
     assert_eq!(stored(), before);
-    site.node.node.shutdown().await;
+    website.node.node.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_password_also_closes_a_channel_that_the_user_has_created() {
-    let site = Site::start().await;
-    site.node.create("club", &espalier_test_node::origin().await).await;
-    site.node.channels().update_channel(espalier_test_node::change("club", true)).await.unwrap();
-    site.change(json!({ "password": "x" })).await;
-    assert!(FakePeer::join(&site.node, "public", open("club", 1)).await.is_err());
-    site.node.node.shutdown().await;
+    let website = TestWebsite::start().await;
+    website.node.create("club", &espalier_test_node::origin().await).await;
+    website.node.channels().update_channel(espalier_test_node::change("club", true)).await.unwrap();
+    website.change(json!({ "password": "x" })).await;
+    assert!(FakePeer::join(&website.node, "public", open("club", 1)).await.is_err());
+    website.node.node.shutdown().await;
 }
 
 /// Serves a stream with three segments from the returned number on. Each contains its own name.
@@ -212,79 +215,79 @@ async fn encoder() -> (String, Arc<AtomicU64>) {
 #[tokio::test]
 async fn a_recording_outlasts_a_restart_and_ends_with_its_show() {
     let (server, first) = encoder().await;
-    let site = Site::behind(&server).await;
-    site.change(json!({ "record": true })).await;
-    site.recordings([6]).await;
-    site.node.node.shutdown().await;
+    let website = TestWebsite::behind(&server).await;
+    website.change(json!({ "record": true })).await;
+    website.recordings([6]).await;
+    website.node.node.shutdown().await;
     first.store(2, Ordering::Relaxed);
-    let site = Site::open(site.folder, &server).await;
-    site.node.create("club", &espalier_test_node::origin().await).await;
-    site.node.channels().update_channel(espalier_test_node::change("club", true)).await.unwrap();
-    let [id] = site.recordings([10]).await;
-    assert_eq!(send(site.recorded(&id, "download")).await.1, "0.ts1.ts2.ts3.ts4.ts");
-    assert!(send(site.recorded(&id, "0/index.m3u8")).await.1.ends_with("../0-4.ts\n"));
+    let website = TestWebsite::open(website.folder, &server).await;
+    website.node.create("club", &espalier_test_node::origin().await).await;
+    website.node.channels().update_channel(espalier_test_node::change("club", true)).await.unwrap();
+    let [id] = website.recordings([10]).await;
+    assert_eq!(send(website.recorded(&id, "download")).await.1, "0.ts1.ts2.ts3.ts4.ts");
+    assert!(send(website.recorded(&id, "0/index.m3u8")).await.1.ends_with("../0-4.ts\n"));
     for (range, status, body) in [("1-2", 206, ".t"), ("2-", 206, "ts"), ("9-1", 200, "4.ts")] {
-        let request = site.recorded(&id, "0-4.ts").header("range", format!("bytes={range}"));
+        let request = website.recorded(&id, "0-4.ts").header("range", format!("bytes={range}"));
         assert_eq!(send(request).await, (status, body.to_owned()));
     }
     for file in ["index.toml", "0-5.ts", "1/index.m3u8", &format!("..%2f{id}%2f0-0.ts")] {
-        assert_eq!(send(site.recorded(&id, file)).await.0, 404, "{file}");
+        assert_eq!(send(website.recorded(&id, file)).await.0, 404, "{file}");
     }
 
     let (path, admin) =
-        (format!("/website/recordings/{id}"), site.node.node.admin_token().unwrap());
-    let delete = || site.request(Method::DELETE, &path);
+        (format!("/website/recordings/{id}"), website.node.node.admin_token().unwrap());
+    let delete = || website.request(Method::DELETE, &path);
     assert_eq!(send(delete().bearer_auth(admin)).await.0, 400);
     first.store(100, Ordering::Relaxed);
-    site.recordings([6, 10]).await;
-    assert!(send(site.recorded(&id, "0/index.m3u8")).await.1.ends_with("#EXT-X-ENDLIST\n"));
+    website.recordings([6, 10]).await;
+    assert!(send(website.recorded(&id, "0/index.m3u8")).await.1.ends_with("#EXT-X-ENDLIST\n"));
     let mut peer =
-        until(|| async { FakePeer::join(&site.node, "public", open(&id, 1)).await.ok() }).await;
+        until(|| async { FakePeer::join(&website.node, "public", open(&id, 1)).await.ok() }).await;
     assert_eq!(send(delete()).await.0, 401);
     assert_eq!(send(delete().bearer_auth(admin)).await.0, 200);
     peer.end().await;
-    assert!(!site.folder.path().join("recordings").join(&id).exists());
-    site.node.node.shutdown().await;
+    assert!(!website.folder.path().join("recordings").join(&id).exists());
+    website.node.node.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_recording_has_the_current_password_of_its_stream() {
-    let site = Site::behind(&encoder().await.0).await;
-    site.change(json!({ "record": true, "password": "x", "title": "Final" })).await;
-    let [id] = site.recordings([6]).await;
-    site.change(json!({ "title": "Next" })).await;
-    assert!(send(site.request(Method::GET, &format!("/watch/{id}"))).await.1.contains("Final"));
-    assert_eq!(site.state("public", "a").await["recording"], Value::Null);
-    assert!(FakePeer::join(&site.node, "public", open(&id, 1)).await.is_err());
-    let login = value(site.log_in("x")).await;
+    let website = TestWebsite::behind(&encoder().await.0).await;
+    website.change(json!({ "record": true, "password": "x", "title": "Final" })).await;
+    let [id] = website.recordings([6]).await;
+    website.change(json!({ "title": "Next" })).await;
+    assert!(send(website.request(Method::GET, &format!("/watch/{id}"))).await.1.contains("Final"));
+    assert_eq!(website.state("public", "a").await["recording"], Value::Null);
+    assert!(FakePeer::join(&website.node, "public", open(&id, 1)).await.is_err());
+    let login = value(website.log_in("x")).await;
     let own = login["token"].as_str().unwrap();
-    let state = site.state(own, "a").await;
+    let state = website.state(own, "a").await;
     let derived = state["recording"]["token"].as_str().unwrap();
-    let mut peer = FakePeer::join(&site.node, derived, open(&id, 2)).await.unwrap();
+    let mut peer = FakePeer::join(&website.node, derived, open(&id, 2)).await.unwrap();
     let expect = async |statuses: [u16; 3]| {
         for file in ["index.m3u8", "0/index.m3u8", "0-0.ts", "download"] {
             for (token, status) in ["public", own, derived].into_iter().zip(statuses) {
-                assert_eq!(send(site.recorded(&id, file).bearer_auth(token)).await.0, status);
+                assert_eq!(send(website.recorded(&id, file).bearer_auth(token)).await.0, status);
             }
         }
     };
     expect([401, 200, 200]).await;
-    site.change(json!({ "password": "y" })).await;
+    website.change(json!({ "password": "y" })).await;
     assert_eq!(peer.end().await.code(), Code::PermissionDenied);
     expect([401, 403, 403]).await;
-    site.change(json!({ "password": "" })).await;
+    website.change(json!({ "password": "" })).await;
     expect([200; 3]).await;
-    site.node.node.shutdown().await;
+    website.node.node.shutdown().await;
 }
 
 #[tokio::test]
 async fn no_cache_may_remember_that_a_file_is_missing() {
-    let site = Site::start().await;
-    let for_web_server = reqwest::Client::new().get(&site.check);
+    let website = TestWebsite::start().await;
+    let for_web_server = reqwest::Client::new().get(&website.check);
     for request in [
-        site.recorded("club-rec-000000000000", "0-17.mp4"),
-        site.request(Method::HEAD, "/player/recordings/club-rec-000000000000/0-17.mp4"),
-        site.request(Method::GET, "/live/next-week/seg1.mp4"),
+        website.recorded("club-rec-000000000000", "0-17.mp4"),
+        website.request(Method::HEAD, "/player/recordings/club-rec-000000000000/0-17.mp4"),
+        website.request(Method::GET, "/live/next-week/seg1.mp4"),
         for_web_server.header("x-forwarded-uri", "/live/next-week/seg1.mp4"),
     ] {
         let answer = request.send().await.unwrap();

@@ -71,7 +71,7 @@ impl WebsiteHost {
         from: ClientAddress,
         guess: String,
     ) -> Result<String, Status> {
-        let password = self.site().and_then(|site| site.stream(name)?.password.clone());
+        let password = self.website().and_then(|website| website.stream(name)?.password.clone());
         let password = password.ok_or_else(|| Status::not_found("this stream has no password"))?;
         self.guesses.lock().await.check(from.network(), password.clone(), guess).await?;
         let claims = Claims::new(name, time(), MAX_TTL);
@@ -83,14 +83,14 @@ impl WebsiteHost {
     /// Keeps the channel private while the stream has a password, and opens it when that is removed.
     pub(super) async fn apply_password(
         &self,
-        site: &Website,
+        website: &Website,
         stream: &Stream,
     ) -> Result<(), Status> {
         let (name, wanted) = (&stream.name, stream.password.as_ref().map(Password::id));
         let record = self.directory.find(name).ok().map(|it| it.record.borrow().clone());
         let mut labels = record.as_ref().map(|it| it.labels.clone()).unwrap_or_default();
         let (source, known) =
-            (site.source(stream), record.as_ref().map(|it| it.origin_uri.clone()));
+            (website.source(stream), record.as_ref().map(|it| it.origin_uri.clone()));
         // A channel that the user has created gets the password too, but keeps its URL.
         let foreign =
             known.clone().filter(|it| *it != source && !labels.contains_key(WEBSITE_LABEL));

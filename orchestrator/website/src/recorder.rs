@@ -40,9 +40,9 @@ impl WebsiteHost {
         while self.folder.is_some() {
             sleep_until(round_end).await;
             round_end = Instant::now() + POLL_INTERVAL;
-            let Some(site) = self.site() else { continue };
+            let Some(website) = self.website() else { continue };
             // A slow request continues in the next round, so that it does not delay the other streams.
-            let listings = join_all(site.streams.iter().map(|it| {
+            let listings = join_all(website.streams.iter().map(|it| {
                 let request = pending.remove(&it.name);
                 let mut request = request.unwrap_or_else(|| self.listing(it.clone()).boxed());
                 async move { timeout_at(round_end, &mut request).await.map_err(|_| request) }
@@ -50,20 +50,20 @@ impl WebsiteHost {
             let listings = listings.await;
             pending.clear();
             let (before, mut outcome) = (std::mem::take(&mut missing_since), Ok(()));
-            for (stream, listing) in site.streams.iter().zip(listings) {
+            for (stream, listing) in website.streams.iter().zip(listings) {
                 let since = before.get(&stream.name).copied().unwrap_or_else(Instant::now);
                 if let Err(request) = listing {
                     pending.insert(stream.name.clone(), request);
                     missing_since.insert(stream.name.clone(), since);
                 } else if let Ok(Some(listing)) = listing {
-                    outcome = outcome.and(Box::pin(self.record(&site, stream, &listing)).await);
+                    outcome = outcome.and(Box::pin(self.record(&website, stream, &listing)).await);
                 } else if stream.is_recorded && since.elapsed() < ENDS_AFTER {
                     missing_since.insert(stream.name.clone(), since);
                 } else {
                     outcome = outcome.and(self.end_recording(stream).await);
                 }
             }
-            let problem = outcome.and(self.tidy(&site).await).err();
+            let problem = outcome.and(self.tidy(&website).await).err();
             let problem = problem.map(|it| it.message().to_owned());
             if let (Some(error), None) = (&problem, &*lock(&self.recording_problem)) {
                 tracing::warn!(error, "a stream is not being recorded");
@@ -92,7 +92,12 @@ impl WebsiteHost {
         timeout(LISTING_TIMEOUT, Box::pin(origins.listing(uri, &variables))).await.ok()?.ok()
     }
 
-    async fn record(&self, site: &Website, stream: &Stream, live: &Listing) -> Result<(), Status> {
+    async fn record(
+        &self,
+        website: &Website,
+        stream: &Stream,
+        live: &Listing,
+    ) -> Result<(), Status> {
         let listed = live.tracks.first().map_or(&[][..], |it| &it.segments);
         let newest = self.archive.newest(&stream.name);
         let last = newest.and_then(|old| listed.iter().position(|it| it.uri == old.last_uri));
@@ -103,7 +108,7 @@ impl WebsiteHost {
         for segments in new.filter_map(|it| live.segments(it.sequence)) {
             // A show that outgrows the limit is split, so that only its oldest part has to go.
             let continued = self.running(&stream.name).filter(|it| {
-                it.bytes < site.recording_limit_bytes() / 2 && it.duration_ms() < MAX_DURATION_MS
+                it.bytes < website.recording_limit_bytes() / 2 && it.duration_ms() < MAX_DURATION_MS
             });
             if continued.is_none() {
                 self.end_recording(stream).await?;
@@ -150,9 +155,9 @@ impl WebsiteHost {
         Ok(blocking(move || archive.store(ended, &[])).await??)
     }
 
-    async fn tidy(&self, site: &Website) -> Result<(), Status> {
-        for recording in self.archive.unwanted(site) {
-            let reason = match site.stream(&recording.stream) {
+    async fn tidy(&self, website: &Website) -> Result<(), Status> {
+        for recording in self.archive.unwanted(website) {
+            let reason = match website.stream(&recording.stream) {
                 Some(_) => "the limit is reached",
                 None => "its stream was removed",
             };

@@ -70,17 +70,17 @@ impl WebsiteHost {
     }
 
     /// Gives each recording a channel that is as private as its stream's, and deletes those of deleted ones.
-    pub(super) async fn apply_recordings(&self, site: &Website) -> Result<(), Status> {
+    pub(super) async fn apply_recordings(&self, website: &Website) -> Result<(), Status> {
         for recording in self.archive.all() {
             let source = self.url(&recording.path("index.m3u8")).map(String::from);
-            let Some((stream, source)) = site.stream(&recording.stream).zip(source) else {
+            let Some((stream, source)) = website.stream(&recording.stream).zip(source) else {
                 continue;
             };
             let password = stream.password.as_ref().map(|it| (PASSWORD_LABEL, it.id()));
             let labels =
                 [(WEBSITE_LABEL, ""), (RECORDING_LABEL, &stream.name)].into_iter().chain(password);
             let labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-            let is_public = self.is_open(site, stream);
+            let is_public = self.is_open(website, stream);
             let is_current = self.directory.find(&recording.id).is_ok_and(|channel| {
                 let known = channel.record.borrow();
                 known.labels.get(PASSWORD_LABEL).map(String::as_str) == password.map(|it| it.1)
@@ -103,18 +103,19 @@ impl WebsiteHost {
     }
 
     /// Whether everybody may read a stream's media. A private channel of any name prevents that.
-    fn is_open(&self, site: &Website, stream: &Stream) -> bool {
-        let url = StreamUrl::parse(&site.source(stream));
+    fn is_open(&self, website: &Website, stream: &Stream) -> bool {
+        let url = StreamUrl::parse(&website.source(stream));
         stream.password.is_none()
             && self.is_public(&stream.name)
             && url.is_some_and(|it| self.privacy.at(&it, false).is_empty())
     }
 
     async fn serve(&self, id: &str, file: &str, head: &Parts) -> Result<Response, Status> {
-        let (site, recording) = self.site().zip(self.archive.get(id)).ok_or_else(not_found)?;
-        let stream = site.stream(&recording.stream).ok_or_else(not_found)?;
+        let (website, recording) =
+            self.website().zip(self.archive.get(id)).ok_or_else(not_found)?;
+        let stream = website.stream(&recording.stream).ok_or_else(not_found)?;
         let mut cookie = None;
-        if !self.is_open(&site, stream) && !has_pass(&self.access.key, &head.headers) {
+        if !self.is_open(&website, stream) && !has_pass(&self.access.key, &head.headers) {
             let channel = self.directory.find(&stream.name).map_err(|_| AccessError::NotPublic)?;
             let url = self.url(&head.uri.to_string()).ok_or_else(not_found)?;
             cookie = admit(&self.access, &channel, Some(id), &url, &head.headers)?;

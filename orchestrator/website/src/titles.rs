@@ -13,7 +13,7 @@ use http::request::Parts;
 use crate::WebsiteHost;
 
 /// Returns the routes of the pages that name streams.
-pub(crate) fn routes(website: &Arc<WebsiteHost>) -> Router {
+pub(crate) fn routes(website_host: &Arc<WebsiteHost>) -> Router {
     let player = |pages: &'static Pages| {
         get(move |host: State<Arc<WebsiteHost>>, Path(name): Path<String>| async move {
             pages.written(
@@ -25,14 +25,17 @@ pub(crate) fn routes(website: &Arc<WebsiteHost>) -> Router {
         .route("/", get(home))
         .route("/embed/{*channel}", player(&EMBED))
         .route("/watch/{*channel}", player(&PLAYER))
-        .with_state(Arc::clone(website))
+        .with_state(Arc::clone(website_host))
 }
 
 /// Lists the streams under a website's name. Under any other name, this is the dashboard.
-async fn home(State(website): State<Arc<WebsiteHost>>, head: Parts) -> Response {
+async fn home(State(website_host): State<Arc<WebsiteHost>>, head: Parts) -> Response {
     let host = head.uri.host().or_else(|| head.headers.get(HOST)?.to_str().ok()?.split(':').next());
-    match website.site().filter(|site| host.is_some_and(|it| it.eq_ignore_ascii_case(&site.name))) {
-        Some(site) => PLAYER.written(website.home_page(&PLAYER.text("home.html"), &site)),
+    match website_host
+        .website()
+        .filter(|website| host.is_some_and(|it| it.eq_ignore_ascii_case(&website.name)))
+    {
+        Some(website) => PLAYER.written(website.home_page(&PLAYER.text("home.html"), &website)),
         None => DASHBOARD.page(&head.headers),
     }
 }

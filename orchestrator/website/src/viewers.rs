@@ -54,8 +54,8 @@ impl WebsiteHost {
     pub(super) async fn about(&self, link: &str, headers: &HeaderMap) -> Value {
         let replay = self.archive.get(link);
         let name = replay.as_ref().map_or(link, |it| &it.stream);
-        let (site, channel) = (self.site(), self.admitted(name, headers));
-        let stream = site.as_ref().and_then(|it| it.stream(name));
+        let (website, channel) = (self.website(), self.admitted(name, headers));
+        let stream = website.as_ref().and_then(|it| it.stream(name));
         let access = match stream.and_then(|it| it.password.as_ref()) {
             Some(_) => "password",
             None if self.is_public(name) => "public",
@@ -63,7 +63,7 @@ impl WebsiteHost {
         };
         let stream = stream.filter(|_| access != "token" || channel.is_some());
         let listed = self.channel(name).filter(|_| stream.is_some() || channel.is_some());
-        let shares = site.as_ref().is_some_and(|it| it.shares_by_default);
+        let shares = website.as_ref().is_some_and(|it| it.shares_by_default);
         let is_admitted = access == "public" || channel.is_some();
         let title = stream.map(|it| replay.as_ref().map_or(it.shown_title(), |old| &old.title));
         let recording = replay.clone().or_else(|| self.running(name)).filter(|_| is_admitted);
@@ -120,11 +120,11 @@ async fn log_in(State(host): State<Arc<WebsiteHost>>, head: Parts, guess: String
 
 async fn poster(State(host): State<Arc<WebsiteHost>>, Path(file): Path<String>) -> Response {
     let read = async {
-        let site = host.site().filter(|it| it.has_poster(&file))?;
+        let website = host.website().filter(|it| it.has_poster(&file))?;
         let mut posters = host.posters.lock().await;
         if !posters.contains_key(&file) {
             let path = host.folder.as_ref()?.lock().await.0.join(&file);
-            posters.retain(|it, _| site.has_poster(it));
+            posters.retain(|it, _| website.has_poster(it));
             posters.insert(file.clone(), blocking(|| std::fs::read(path)).await.ok()?.ok()?.into());
         }
         posters.get(&file).cloned()

@@ -262,8 +262,8 @@ fn directory(
 ) -> Result<Arc<Directory>, StartError> {
     let origins = OriginClient::new(config.origins.clone())?;
     let mut origins = origins.cutting_segments(config.cut_segments);
-    if let Some(site) = &config.web_server {
-        origins = origins.showing(Some(&own_pass(&secrets.ticket_key, &site.url)));
+    if let Some(website) = &config.web_server {
+        origins = origins.showing(Some(&own_pass(&secrets.ticket_key, &website.url)));
     }
     let limits = config.limits.clone();
     let streams = Streams::new(config.web_server.clone());

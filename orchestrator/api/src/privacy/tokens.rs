@@ -17,7 +17,7 @@ use url::Url;
 
 /// The header with which the node's own requests pass.
 const PASS: &str = "x-espalier-pass";
-/// Browsers keep the cookie for a player in another site's frame only with these.
+/// Browsers keep the cookie for a player in another website's frame only with these.
 const COOKIE_ATTRIBUTES: &str = "Path=/; Secure; HttpOnly; SameSite=None; Partitioned";
 
 fn seal(key: &[u8; 32], text: &str) -> String {
@@ -33,9 +33,9 @@ fn is_seal(key: &[u8; 32], text: &str, shown: &[u8]) -> bool {
 }
 
 /// Returns what the node sends with its own requests to the web server at this URL.
-pub(crate) fn own_pass(key: &[u8; 32], site: &Url) -> Origin {
+pub(crate) fn own_pass(key: &[u8; 32], website: &Url) -> Origin {
     let headers = OriginHeaders::new([(PASS, seal(key, PASS).as_str())]);
-    Origin { uri: site.to_string(), headers: headers.expect("invariant: it is hexadecimal") }
+    Origin { uri: website.to_string(), headers: headers.expect("invariant: it is hexadecimal") }
 }
 
 pub fn has_pass(key: &[u8; 32], headers: &HeaderMap) -> bool {
