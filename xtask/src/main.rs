@@ -16,6 +16,7 @@ mod files;
 mod fuzz;
 mod github;
 mod head_start;
+mod layers;
 mod output;
 mod pages;
 mod picture;

@@ -8,7 +8,12 @@ use crate::console::say;
 use crate::process::output;
 
 /// Crates that make decisions and do no IO.
-const PURE: [&str; 3] = ["espalier-media", "espalier-orchestrator-core", "espalier-peer-core"];
+const PURE: [&str; 4] = [
+    "espalier-media",
+    "espalier-orchestrator-core",
+    "espalier-orchestrator-state",
+    "espalier-peer-core",
+];
 
 /// Crates that none of them may depend on, directly or indirectly.
 const IMPURE: &[&str] = &[

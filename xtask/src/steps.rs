@@ -9,7 +9,7 @@ use crate::action::Action::{
 use crate::action::LINT_DIRECTORY;
 use crate::dist::{apps, deployment, installation, quick_start, systems};
 use crate::tools::Needed;
-use crate::{docs, features, fuzz, github, pages, purity};
+use crate::{docs, features, fuzz, github, layers, pages, purity};
 
 /// A check with a name.
 pub(crate) struct Step {
@@ -71,6 +71,7 @@ pub(crate) const DEFAULT: &[Step] = &[
     step("tools", "the tools that the checks need are installed", SetUp),
     step("format", "rustfmt has nothing to change", Cargo(&["fmt", "--all", "--check"])),
     step("purity", "the pure crates depend on no async runtime and no network code", Own(purity::check)),
+    step("layers", "every crate depends only on crates below it", Own(layers::check)),
     step("features", "no selection of packages compiles a shared dependency again", Own(features::check)),
     step("deny", "licences, bans and sources of every dependency",
          Cargo(&["deny", "--log-level=error", "check", "bans", "licenses", "sources"])),

@@ -1,0 +1,115 @@
+//! Checks that every crate depends only on crates in lower layers.
+//!
+//! Tests may use any crate, so dev-dependencies do not count. ARCHITECTURE.md has the picture.
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+
+use crate::cargo::metadata;
+use crate::console::say;
+
+/// The folders of all crates, from the bottom up. The crates of one layer do not know each other.
+const LAYERS: &[&[&str]] = &[
+    &["protocol"],
+    &["proto"],
+    &["unified-dependencies"],
+    &[
+        "media",
+        "orchestrator/settings",
+        "orchestrator/state",
+        "process",
+        "raft-store",
+        "token",
+        "website",
+    ],
+    &["orchestrator/core", "peer/core", "records/text", "signer"],
+    &["orchestrator/cluster"],
+    &["orchestrator/node"],
+    &["orchestrator/api", "records"],
+    &["orchestrator/rehearsal", "orchestrator/reports", "orchestrator/website"],
+    &["cli", "orchestrator/server", "peer/agent"],
+    &["peer/library"],
+    // Tools for tests and benchmarks, which no product may use.
+    &["orchestrator/virtual-time", "peer/network", "testing/node"],
+    &["bench/planner", "e2e", "fuzz", "orchestrator/sim", "xtask"],
+];
+
+/// A crate of the workspace, and those that it uses, by their folders.
+struct Member {
+    folder: String,
+    uses: Vec<String>,
+}
+
+/// Reads the dependencies between the workspace's crates from `cargo metadata`.
+///
+/// # Errors
+///
+/// When a crate is in no layer, or depends on one that is not below it. The error lists all of them.
+pub(crate) fn check() -> Result<()> {
+    let members =
+        members(&metadata("--no-deps")?).context("unexpected output of cargo metadata")?;
+    let offences: Vec<String> = members.iter().flat_map(offences).collect();
+    ensure!(
+        offences.is_empty(),
+        "{}\nuse a hook, or move the shared type down; the layers are in xtask/src/layers.rs",
+        offences.join("\n")
+    );
+    say(format!("{} crates in {} layers", members.len(), LAYERS.len()));
+    Ok(())
+}
+
+fn members(metadata: &Value) -> Option<Vec<Member>> {
+    let root = format!("{}/", metadata["workspace_root"].as_str()?);
+    let folder = |path: &Value| {
+        Some(path.as_str()?.strip_prefix(&root)?.trim_end_matches("/Cargo.toml").to_owned())
+    };
+    let member = |package: &Value| {
+        let dependencies = package["dependencies"].as_array()?.iter();
+        let built_in = dependencies.filter(|dependency| dependency["kind"] != "dev");
+        let uses = built_in.filter_map(|dependency| folder(&dependency["path"])).collect();
+        Some(Member { folder: folder(&package["manifest_path"])?, uses })
+    };
+    metadata["packages"].as_array()?.iter().map(member).collect()
+}
+
+fn layer_of(folder: &str) -> Option<usize> {
+    LAYERS.iter().position(|layer| layer.contains(&folder))
+}
+
+fn offences(Member { folder, uses }: &Member) -> Vec<String> {
+    let Some(own_layer) = layer_of(folder) else {
+        return vec![format!("{folder} is in no layer")];
+    };
+    let upward = uses.iter().filter(|used| layer_of(used).is_some_and(|layer| layer >= own_layer));
+    upward.map(|used| format!("{folder} depends on {used}, which is not below it")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn upward_and_sideways_dependencies_and_unlisted_crates_are_reported() {
+        let metadata = json!({ "workspace_root": "/w", "packages": [
+            { "manifest_path": "/w/orchestrator/reports/Cargo.toml", "dependencies": [
+                { "kind": null, "path": "/w/orchestrator/node" },
+                { "kind": null, "path": "/w/orchestrator/website" },
+                { "kind": "build", "path": "/w/cli" },
+                { "kind": "dev", "path": "/w/testing/node" },
+                { "kind": null, "name": "tokio" },
+            ] },
+            { "manifest_path": "/w/new/Cargo.toml", "dependencies": [] },
+        ] });
+        let found: Vec<String> = members(&metadata).unwrap().iter().flat_map(offences).collect();
+        assert_eq!(
+            found,
+            [
+                "orchestrator/reports depends on orchestrator/website, which is not below it",
+                "orchestrator/reports depends on cli, which is not below it",
+                "new is in no layer",
+            ]
+        );
+    }
+}
