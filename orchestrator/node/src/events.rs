@@ -51,17 +51,26 @@ pub struct Event {
     /// The log has the number beside the content.
     #[serde(skip)]
     pub number: u64,
+    /// Its type, such as `channel.created`.
     pub kind: String,
+    /// When it happened, in milliseconds since the Unix epoch.
     pub time_ms: u64,
+    /// The id of its channel, or empty.
     pub channel: String,
+    /// The name of its customer, or empty.
     pub customer: String,
+    /// What else it is about, or empty.
     pub subject: String,
+    /// What happened, for people.
     pub text: String,
+    /// The name of the API token that caused it, or empty.
     pub api_token: String,
+    /// That caller's address, or empty.
     pub address: String,
 }
 
 impl Event {
+    /// Creates an event that happens now.
     pub fn new(kind: &'static str, text: &str) -> Self {
         debug_assert!(TYPES.contains(&kind), "{kind}");
         Self {
@@ -77,11 +86,13 @@ impl Event {
         self
     }
 
+    /// Sets the customer.
     pub fn of_customer(mut self, customer: Option<&str>) -> Self {
         customer.unwrap_or_default().clone_into(&mut self.customer);
         self
     }
 
+    /// Sets the subject.
     pub fn about(mut self, subject: &dyn core::fmt::Display) -> Self {
         self.subject = subject.to_string().chars().take(MAX_TEXT).collect();
         self

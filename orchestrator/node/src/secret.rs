@@ -40,7 +40,7 @@ pub(crate) mod base64_32 {
         to.serialize_str(&URL_SAFE_NO_PAD.encode(bytes))
     }
 
-    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<[u8; 32], D::Error> {
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<[u8; 32], D::Error> {
         let text = String::deserialize(from)?;
         let bytes = URL_SAFE_NO_PAD.decode(&text).map_err(D::Error::custom)?;
         bytes.try_into().map_err(|_| D::Error::custom("not 32 bytes"))

@@ -1,8 +1,11 @@
 use std::collections::BTreeMap;
 
-use espalier_orchestrator_core::SiteMode;
+use espalier_orchestrator_core::{SiteList, SiteMode};
+use espalier_proto::cluster::v1::Observation;
+use espalier_proto::v1;
 
-use crate::*;
+use crate::attendance::Attendance;
+use crate::network::Network;
 
 type Viewers = BTreeMap<u64, Observation>;
 

@@ -8,8 +8,8 @@ use espalier_proto::v1::peer_message::Kind as FromPeer;
 use espalier_proto::v1::report_service_client::ReportServiceClient;
 use espalier_settings::times::{MINUTE, milliseconds, timestamp};
 use espalier_test_node::{
-    ATTACH, Authed, Bearer, MEASURE, Page, TestNode, assert_invalid, assert_refused, change,
-    customer, hex, is_cdn, measure, open, origin, until,
+    ATTACH, Authed, Bearer, MEASURE, Page, TestNode, assert_invalid, assert_refused, customer,
+    is_cdn, measure, open, origin, set_public, until,
 };
 use reqwest::StatusCode;
 use tonic::{Code, Status};
@@ -378,7 +378,7 @@ async fn an_address_reports_no_more_than_its_guests_can_have_watched() {
     config.limits.guests_per_address = 1;
     let node = node_with(config, ReportsConfig::default()).await;
     node.create("news", &origin().await).await;
-    node.channels().update_channel(change("news", true)).await.unwrap();
+    node.channels().update_channel(set_public("news", true)).await.unwrap();
     let page = Page::of(&node, "public");
     let minute = v1::PlaybackTotals {
         age_ms: 60_000,

@@ -157,14 +157,17 @@ impl CellState {
         self.peers.iter().map(|(peer, record)| (*peer, record))
     }
 
+    /// Returns the pairs of peers that are kept apart.
     pub fn pairs(&self) -> &Pairs {
         &self.pairs
     }
 
+    /// Returns the accusations.
     pub fn suspects(&self) -> &Suspects {
         &self.suspects
     }
 
+    /// Returns what is known about how long viewers stay.
     pub fn churn(&self) -> ChurnModel {
         self.head.churn
     }

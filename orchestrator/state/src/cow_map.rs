@@ -37,21 +37,21 @@ impl<K, V> Default for CowMap<K, V> {
 }
 
 impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len
     }
 
-    pub fn get(&self, key: &K) -> Option<&V> {
+    pub(crate) fn get(&self, key: &K) -> Option<&V> {
         let chunk = &self.root.chunks[self.root.chunk_of(key)?];
         let at = chunk.binary_search_by(|(known, _)| known.cmp(key)).ok()?;
         Some(&chunk[at].1)
     }
 
-    pub fn contains(&self, key: &K) -> bool {
+    pub(crate) fn contains(&self, key: &K) -> bool {
         self.get(key).is_some()
     }
 
-    pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
+    pub(crate) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         let chunk = self.root.chunk_of(key)?;
         let known = &self.root.chunks[chunk];
         let at = known.binary_search_by(|(known, _)| known.cmp(key)).ok()?;
@@ -60,7 +60,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
     }
 
     /// Adds a record, or replaces it and returns the old one.
-    pub fn insert(&mut self, key: K, value: V) -> Option<V> {
+    pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
         let root = Arc::make_mut(&mut self.root);
         if root.chunks.is_empty() {
             root.firsts.push(key.clone());
@@ -85,7 +85,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         None
     }
 
-    pub fn remove(&mut self, key: &K) -> Option<V> {
+    pub(crate) fn remove(&mut self, key: &K) -> Option<V> {
         let which = self.root.chunk_of(key)?;
         let known = &self.root.chunks[which];
         let at = known.binary_search_by(|(known, _)| known.cmp(key)).ok()?;
@@ -106,7 +106,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
     }
 
     /// Returns all records, ordered by key.
-    pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         let chunks = self.root.chunks.iter();
         chunks.flat_map(|chunk| chunk.iter().map(|(key, value)| (key, value)))
     }

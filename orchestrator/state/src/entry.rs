@@ -224,7 +224,7 @@ pub(super) mod tests {
         }
     }
 
-    pub(in crate::state) fn policy_draft() -> PolicyDraft {
+    pub(crate) fn policy_draft() -> PolicyDraft {
         PolicyDraft {
             stripes: Some(4),
             privacy: Some(Privacy::SameRegion),
@@ -239,7 +239,7 @@ pub(super) mod tests {
     }
 
     /// Makes an entry with a value in every field.
-    pub(in crate::state) fn full() -> Entry {
+    pub(crate) fn full() -> Entry {
         let (one, other) = (PeerId(u64::MAX), PeerId(7));
         let offer = Offer {
             role: PeerRole::Contributor,

@@ -43,6 +43,7 @@ pub struct Pairs {
 }
 
 impl Pairs {
+    /// Whether the two may have an edge.
     pub fn allowed(&self, one: PeerId, other: PeerId) -> bool {
         !self.until.contains_key(&ordered(one, other))
     }
@@ -91,6 +92,7 @@ impl Pairs {
         over
     }
 
+    /// Returns when the next pair is allowed again.
     pub fn next_timeout(&self) -> Option<Duration> {
         self.ends.first().map(|(at, _)| *at).filter(|at| *at != Duration::MAX)
     }

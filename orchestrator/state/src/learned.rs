@@ -1,7 +1,7 @@
 //! What a planner has learned about its audience, in the form in which entries and snapshots store
 //! it. The planner has the methods that use these types. Their fields must not change.
 
-use espalier_protocol::NatClass;
+use espalier_protocol::{NatClass, PeerProfile};
 use serde::{Deserialize, Serialize};
 
 /// The number of age bands: two for each doubling of the time, from one second to eighteen hours.
@@ -10,13 +10,15 @@ pub const AGES: usize = 32;
 /// The observations of one age band.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct AgeBand {
+    /// The viewers who left at this age.
     pub left: u16,
+    /// The viewers who stayed beyond it.
     pub stayed: u16,
 }
 
 /// How long viewers of a cell stay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct ChurnModel(pub(crate) [AgeBand; AGES]);
+pub struct ChurnModel(pub [AgeBand; AGES]);
 
 /// A class of NAT in one network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -25,6 +27,13 @@ pub struct NatGroup {
     pub class: NatClass,
     /// The number of the autonomous system; 0: not known.
     pub asn: u32,
+}
+
+impl From<&PeerProfile> for NatGroup {
+    fn from(profile: &PeerProfile) -> Self {
+        let (class, asn) = (profile.nat, profile.locality.asn);
+        Self { class, asn }
+    }
 }
 
 /// Two groups, the lower first.

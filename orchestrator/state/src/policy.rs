@@ -29,30 +29,46 @@ const MAX_EDGES: u32 = 4_096;
 const PARTS_RESERVE_PERMILLE: u64 = 300;
 
 /// A policy in which the defaults are filled in and all values are within their limits.
+///
+/// The fields are public for the planner. Everybody else makes a policy from a [`PolicyDraft`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Policy {
+    /// The number of roots that the planner aims for.
     pub target_roots: u32,
+    /// The most roots that it plans; `None`: no limit.
     pub max_planned_roots: Option<u32>,
+    /// The greatest depth of a tree.
     pub max_depth: u32,
+    /// The bytes that a parent sends for 1000 bytes of the stream.
     pub overhead_permille: u32,
+    /// The most children of a viewer.
     pub max_children: u32,
-    pub(crate) max_relay_children: u32,
+    /// The most children of a relay.
+    pub max_relay_children: u32,
     /// The rate at which one peer may read from the CDN while its sources fail; `None`: four times
     /// the rate of its tracks.
     pub cdn_lease_bps: Option<u64>,
+    /// The number of stripes of each track.
     pub stripes: u8,
     /// Whether the planner chooses the number of stripes. Log entries do not contain it, only the
     /// number that was chosen.
     #[serde(skip)]
     pub stripe_choice: StripeChoice,
+    /// Which viewers may be linked.
     pub privacy: Privacy,
+    /// Whether viewers on metered connections get children.
     pub allow_metered: bool,
-    pub(crate) allow_battery: bool,
+    /// Whether devices on battery get children.
+    pub allow_battery: bool,
+    /// Whether mobile devices get children.
     pub allow_mobile: bool,
+    /// How often the planner may move viewers to improve a tree.
     pub max_planned_moves_per_viewer_hour: u32,
+    /// Whether the planner corrects the viewers' upload offers by what it observes.
     pub learn_upload: bool,
     /// Ordered by region.
     pub cdn_budget_by_region: Vec<RegionBudget>,
+    /// The rules for a company's offices.
     pub sites: SiteTable,
     /// Log entries do not contain it, because the first format has no place for it. A new owner
     /// gets it with the configured policy.
@@ -69,9 +85,11 @@ pub struct Policy {
 /// Who chooses the number of stripes. This is no part of a plan, so policies that differ only here
 /// are equal.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) enum StripeChoice {
+pub enum StripeChoice {
+    /// The policy has a fixed number.
     #[default]
     Operator,
+    /// The planner adapts the number to the audience.
     Planner,
 }
 

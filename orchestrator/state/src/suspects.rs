@@ -37,7 +37,7 @@ pub struct Suspect {
 
 /// The accusations against one peer.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub(crate) struct SuspectRecord {
+pub struct SuspectRecord {
     accusers: BTreeSet<PeerId>,
     reports: u64,
     #[serde(with = "millis")]
@@ -46,7 +46,7 @@ pub(crate) struct SuspectRecord {
 
 /// The effects of an accusation.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct AccusationEffects {
+pub struct AccusationEffects {
     /// Peers whose quarantine began or ended.
     pub changed: BTreeSet<PeerId>,
     /// Whether the accuser has just become a serial one.
@@ -143,19 +143,23 @@ impl Suspects {
         }
     }
 
+    /// Whether a peer accuses so many others that its accusations do not count.
     pub fn is_serial_accuser(&self, accuser: PeerId) -> bool {
         self.accused_by.get(&accuser).is_some_and(|accused| accused.len() >= ACCUSED)
     }
 
+    /// Whether enough credible peers accuse this one.
     pub fn is_quarantined(&self, suspect: PeerId) -> bool {
         self.credible_accusers(suspect) >= ACCUSERS
     }
 
+    /// Returns the number of accusers whose accusations count.
     pub fn credible_accusers(&self, suspect: PeerId) -> usize {
         let accusers = self.suspects.get(&suspect).map(|record| &record.accusers);
         accusers.into_iter().flatten().filter(|accuser| !self.is_serial_accuser(**accuser)).count()
     }
 
+    /// Returns all suspects.
     pub fn view(&self) -> Vec<Suspect> {
         let row = |(peer, record): (&PeerId, &SuspectRecord)| Suspect {
             peer: *peer,

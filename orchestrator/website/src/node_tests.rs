@@ -128,7 +128,7 @@ async fn a_password_protects_media_and_trees_until_it_changes() {
     website.state(token, "a").await;
     assert_eq!(website.state(token, "b").await["viewers"], 2);
     let opened =
-        website.node.channels().update_channel(espalier_test_node::change("club", true)).await;
+        website.node.channels().update_channel(espalier_test_node::set_public("club", true)).await;
     assert_eq!(opened.unwrap_err().code(), Code::InvalidArgument);
 
     website.change(json!({ "password": "rot" })).await;
@@ -186,7 +186,12 @@ async fn titles_stay_text_and_a_change_touches_only_what_it_names() {
 async fn a_password_also_closes_a_channel_that_the_user_has_created() {
     let website = TestWebsite::start().await;
     website.node.create("club", &espalier_test_node::origin().await).await;
-    website.node.channels().update_channel(espalier_test_node::change("club", true)).await.unwrap();
+    website
+        .node
+        .channels()
+        .update_channel(espalier_test_node::set_public("club", true))
+        .await
+        .unwrap();
     website.change(json!({ "password": "x" })).await;
     assert!(FakePeer::join(&website.node, "public", open("club", 1)).await.is_err());
     website.node.node.shutdown().await;
@@ -222,7 +227,12 @@ async fn a_recording_outlasts_a_restart_and_ends_with_its_show() {
     first.store(2, Ordering::Relaxed);
     let website = TestWebsite::open(website.folder, &server).await;
     website.node.create("club", &espalier_test_node::origin().await).await;
-    website.node.channels().update_channel(espalier_test_node::change("club", true)).await.unwrap();
+    website
+        .node
+        .channels()
+        .update_channel(espalier_test_node::set_public("club", true))
+        .await
+        .unwrap();
     let [id] = website.recordings([10]).await;
     assert_eq!(send(website.recorded(&id, "download")).await.1, "0.ts1.ts2.ts3.ts4.ts");
     assert!(send(website.recorded(&id, "0/index.m3u8")).await.1.ends_with("../0-4.ts\n"));

@@ -35,7 +35,9 @@ async fn home(State(website_host): State<Arc<WebsiteHost>>, head: Parts) -> Resp
         .website()
         .filter(|website| host.is_some_and(|it| it.eq_ignore_ascii_case(&website.name)))
     {
-        Some(website) => PLAYER.written(website.home_page(&PLAYER.text("home.html"), &website)),
+        Some(website) => {
+            PLAYER.written(website_host.home_page(&PLAYER.text("home.html"), &website))
+        }
         None => DASHBOARD.page(&head.headers),
     }
 }

@@ -2,8 +2,7 @@
 //! format.
 
 use std::fmt::Write as _;
-use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::sync::Arc;
 
 use axum::Router;
 use axum::http::{StatusCode, header};
@@ -11,12 +10,11 @@ use axum::response::IntoResponse as _;
 use axum::routing::get;
 use espalier_media::ObjectKind;
 use espalier_peer_core::{
-    Counters, LinkSnapshot, PeerId, PeerRole, Reason, Snapshot, Source, SourceState, TrackSnapshot,
+    Counters, LinkSnapshot, PeerRole, Reason, Snapshot, Source, SourceState, TrackSnapshot,
 };
 use serde_json::{Value, json};
-use tokio::sync::watch;
-use tokio::time::Instant;
 
+use crate::identity::Identity;
 use crate::proxy::{Proxy, Tree};
 use crate::store::{CompletedObject, Store};
 use crate::whole_ms;

@@ -122,7 +122,7 @@ fn count(event: Event) -> Counts {
                 misses("first_frame_ms", 0.0),
                 misses("cdn_bytes_per_hour", TRUE_BYTES_PER_HOUR),
                 result.unbalanced,
-                crate::are_trees_worse(&experiment, result),
+                crate::are_trees_worse(experiment, result),
                 interval("stall_share").is_some(),
             ];
             seen = std::array::from_fn(|index| seen[index] || now[index]);

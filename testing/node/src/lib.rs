@@ -17,6 +17,6 @@ pub use node::{Authed, Bearer, TestNode, customer};
 pub use origin::{guarded_origin, ladder, no_origin, nowhere, origin, serve};
 pub use page::{ATTACH, Answers, Attached, MEASURE, PAGE, Page, SEND, measure};
 pub use peer::{FakePeer, hex, is_cdn, open, session, source_peer};
-pub use requests::{change, create_request, token_request};
+pub use requests::{create_request, set_public, token_request};
 pub use status::{assert_invalid, assert_refused, parts};
 pub use wait::{TIMEOUT, until, within};

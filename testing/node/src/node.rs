@@ -23,10 +23,12 @@ use crate::wait::until;
 pub struct Bearer(Option<MetadataValue<tonic::metadata::Ascii>>);
 
 impl Bearer {
+    /// Sends this token.
     pub fn new(token: &str) -> Self {
         Self(Some(format!("Bearer {token}").parse().unwrap()))
     }
 
+    /// Sends no token.
     pub fn nothing() -> Self {
         Self(None)
     }
@@ -41,20 +43,26 @@ impl tonic::service::Interceptor for Bearer {
     }
 }
 
+/// A connection whose calls have a token.
 pub type Authed = InterceptedService<Channel, Bearer>;
 
 /// A node for one test.
 pub struct TestNode {
+    /// The node itself.
     pub node: Node,
+    /// A connection to it.
     pub transport: Channel,
+    /// The admin's API token.
     pub token: String,
 }
 
 impl TestNode {
+    /// Starts a node without features, configured as by `--dev`.
     pub async fn dev() -> Self {
         Self::start(NodeConfig::dev()).await
     }
 
+    /// Starts a node without features, on a free port.
     pub async fn start(config: NodeConfig) -> Self {
         Self::with_features(config, no_features()).await
     }
@@ -65,38 +73,46 @@ impl TestNode {
         Self::of(Node::start(config, install).await.unwrap()).await
     }
 
+    /// Connects to a running node.
     pub async fn of(node: Node) -> Self {
         let transport = Channel::from_shared(node.endpoint()).unwrap().connect().await.unwrap();
         let token = node.admin_token().unwrap().to_owned();
         Self { node, transport, token }
     }
 
+    /// Returns the admin's client for channels.
     pub fn channels(&self) -> ChannelServiceClient<Authed> {
         self.channels_as(Bearer::new(&self.token))
     }
 
+    /// Returns another caller's.
     pub fn channels_as(&self, bearer: Bearer) -> ChannelServiceClient<Authed> {
         ChannelServiceClient::with_interceptor(self.transport.clone(), bearer)
     }
 
+    /// Returns a caller's client for accounts.
     pub fn access_as(&self, bearer: Bearer) -> AccessServiceClient<Authed> {
         AccessServiceClient::with_interceptor(self.transport.clone(), bearer)
     }
 
+    /// Returns the admin's client for trees.
     pub fn topology(&self) -> TopologyServiceClient<Authed> {
         let bearer = Bearer::new(&self.token);
         TopologyServiceClient::with_interceptor(self.transport.clone(), bearer)
     }
 
+    /// Returns a caller's client for statements.
     pub fn signer_as(&self, bearer: Bearer) -> SignerServiceClient<Authed> {
         SignerServiceClient::with_interceptor(self.transport.clone(), bearer)
     }
 
+    /// Creates a channel.
     pub async fn create(&self, id: &str, origin_uri: &str) -> v1::Channel {
         let request = create_request(id, origin_uri);
         self.channels().create_channel(request).await.unwrap().into_inner()
     }
 
+    /// Returns a channel.
     pub async fn get(&self, id: &str) -> v1::Channel {
         let name = format!("channels/{id}");
         self.channels().get_channel(v1::GetChannelRequest { name }).await.unwrap().into_inner()
@@ -111,6 +127,7 @@ impl TestNode {
         .await
     }
 
+    /// Issues a token that also admits relays.
     pub async fn viewer_token(&self, id: &str) -> String {
         let request = v1::IssueViewerTokenRequest {
             channel: format!("channels/{id}"),
@@ -126,6 +143,7 @@ impl TestNode {
         FakePeer::join(self, &token, open).await.unwrap()
     }
 
+    /// Returns the places in a channel's tree, by peer.
     pub async fn nodes(&self, id: &str) -> HashMap<String, v1::Node> {
         let request = v1::GetTopologyRequest { channel: format!("channels/{id}") };
         let topology = self.topology().get_topology(request).await.unwrap().into_inner();

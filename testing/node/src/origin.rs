@@ -64,6 +64,7 @@ fn routes() -> Router {
     Router::new().route("/live.m3u8", get(|| async { PLAYLIST })).route("/{name}", get(segment))
 }
 
+/// Serves routes on a free port.
 pub async fn serve(router: Router) -> SocketAddr {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();

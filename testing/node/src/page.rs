@@ -11,25 +11,32 @@ use crate::node::TestNode;
 use crate::peer::hex;
 use crate::wait::within;
 
+/// The page's origin.
 pub const PAGE: &str = "http://localhost:5173";
+/// The method with which a page sends its messages.
 pub const SEND: &str = "espalier.v1.PeerService/Send";
+/// The method with which it opens a session.
 pub const ATTACH: &str = "espalier.v1.PeerService/Attach";
 
 /// A web page that calls the node. It sends HTTP/1.1 requests with gRPC-Web frames and does not use
 /// tonic.
 pub struct Page {
-    http: reqwest::Client,
-    endpoint: String,
+    /// Its HTTP client.
+    pub http: reqwest::Client,
+    /// The node's URL.
+    pub endpoint: String,
     token: String,
 }
 
 /// The response stream of one call.
 pub struct Answers {
-    response: Response,
+    /// The HTTP response, whose body is read in frames.
+    pub response: Response,
     bytes: Vec<u8>,
 }
 
 impl Page {
+    /// Creates a page. With an empty token, it sends none.
     pub fn of(node: &TestNode, token: &str) -> Self {
         Self {
             http: reqwest::Client::builder().http1_only().build().unwrap(),
@@ -38,6 +45,7 @@ impl Page {
         }
     }
 
+    /// Starts a call.
     pub async fn call(&self, method: &str, message: impl Message) -> Answers {
         let message = message.encode_to_vec();
         let length = u32::try_from(message.len()).unwrap().to_be_bytes();
@@ -55,6 +63,7 @@ impl Page {
         Answers { response, bytes: Vec::new() }
     }
 
+    /// Makes a call that has one answer.
     pub async fn unary<T: Message + Default>(
         &self,
         method: &str,
@@ -66,6 +75,7 @@ impl Page {
         Ok(answer)
     }
 
+    /// Opens a session, and waits until the node admits it.
     pub async fn attach(&self, open: v1::Open) -> Attached {
         let answers = self.call(ATTACH, v1::AttachRequest { open: Some(open) }).await;
         let mut attached = Attached { answers, welcome: v1::Welcome::default(), sequence: 1 };
@@ -76,6 +86,7 @@ impl Page {
         attached
     }
 
+    /// Sends messages in a session, and returns the next sequence number.
     pub async fn send(&self, session: &Attached, messages: Vec<FromPeer>) -> Result<u64, Status> {
         let messages = messages.into_iter().map(|kind| v1::PeerMessage { kind: Some(kind) });
         let call = v1::SendRequest {
@@ -129,16 +140,20 @@ impl Answers {
 /// A page's session.
 pub struct Attached {
     answers: Answers,
+    /// The node's first message.
     pub welcome: v1::Welcome,
+    /// The sequence number for the next `Send`.
     pub sequence: u64,
 }
 
 impl Attached {
+    /// Returns the next message.
     pub async fn receive(&mut self) -> Result<Kind, Status> {
         let message: Option<v1::NodeMessage> = self.answers.next().await?;
         Ok(message.and_then(|message| message.kind).unwrap())
     }
 
+    /// Reads messages up to the next assignment.
     pub async fn assignment(&mut self) -> v1::Assignment {
         loop {
             if let Kind::Assignment(assignment) = self.receive().await.unwrap() {

@@ -15,11 +15,15 @@ use crate::wait::within;
 
 /// A simulated peer that sends only what the test tells it to send.
 pub struct FakePeer {
+    /// Its messages to the node.
     pub outgoing: mpsc::Sender<v1::PeerMessage>,
+    /// The node's messages.
     pub incoming: Streaming<v1::NodeMessage>,
+    /// The first of these.
     pub welcome: v1::Welcome,
 }
 
+/// Returns a contributor's first message.
 pub fn open(channel: &str, id: u64) -> v1::Open {
     v1::Open {
         peer: hex(id),
@@ -49,10 +53,12 @@ pub async fn session(
 }
 
 impl FakePeer {
+    /// Opens a session, and waits until the node admits it.
     pub async fn join(node: &TestNode, token: &str, open: v1::Open) -> Result<Self, Status> {
         Self::attach(&node.transport, token, open).await
     }
 
+    /// The same over any connection.
     pub async fn attach(transport: &Channel, token: &str, open: v1::Open) -> Result<Self, Status> {
         let (outgoing, mut incoming) =
             session(transport, Bearer::new(token), vec![FromPeer::Open(open)]).await?;
@@ -62,10 +68,12 @@ impl FakePeer {
         }
     }
 
+    /// Sends a message.
     pub async fn send(&self, kind: FromPeer) {
         within(self.outgoing.send(v1::PeerMessage { kind: Some(kind) })).await.unwrap();
     }
 
+    /// Returns the next message.
     pub async fn receive(&mut self) -> Result<Kind, Status> {
         Ok(self.next().await?.expect("the stream ended in order"))
     }
@@ -138,10 +146,12 @@ impl FakePeer {
     }
 }
 
+/// Whether a source is the CDN.
 pub fn is_cdn(source: Option<&v1::Source>) -> bool {
     source.is_some_and(|source| matches!(source.kind, Some(v1::source::Kind::Cdn(_))))
 }
 
+/// Returns the id of a source that is a peer.
 pub fn source_peer(source: Option<&v1::Source>) -> Option<String> {
     match source?.kind.clone()? {
         v1::source::Kind::Peer(peer) => Some(peer),
@@ -149,6 +159,7 @@ pub fn source_peer(source: Option<&v1::Source>) -> Option<String> {
     }
 }
 
+/// Returns a peer's id as the API writes it.
 pub fn hex(peer: u64) -> String {
     format!("{peer:016x}")
 }

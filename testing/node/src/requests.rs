@@ -2,6 +2,7 @@
 
 use espalier_proto::v1;
 
+/// Creates a channel with the default policy.
 pub fn create_request(id: &str, origin_uri: &str) -> v1::CreateChannelRequest {
     v1::CreateChannelRequest {
         channel_id: id.to_owned(),
@@ -9,7 +10,8 @@ pub fn create_request(id: &str, origin_uri: &str) -> v1::CreateChannelRequest {
     }
 }
 
-pub fn change(id: &str, public: bool) -> v1::UpdateChannelRequest {
+/// Makes a channel public or private.
+pub fn set_public(id: &str, public: bool) -> v1::UpdateChannelRequest {
     let policy = Some(v1::Policy { public: Some(public), ..Default::default() });
     v1::UpdateChannelRequest {
         channel: Some(v1::Channel { name: format!("channels/{id}"), policy, ..Default::default() }),
@@ -17,6 +19,7 @@ pub fn change(id: &str, public: bool) -> v1::UpdateChannelRequest {
     }
 }
 
+/// Creates an API token with one scope.
 pub fn token_request(name: &str, can: &str, customer: &str) -> v1::CreateApiTokenRequest {
     v1::CreateApiTokenRequest {
         name: name.to_owned(),

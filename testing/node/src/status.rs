@@ -17,11 +17,13 @@ pub fn parts(status: &Status) -> (Code, String, Vec<String>) {
     (status.code(), reason.unwrap_or_default(), fields.unwrap_or_default())
 }
 
+/// Asserts the code and the reason of a status.
 pub fn assert_refused(status: &Status, code: Code, reason: &str) {
     let (found_code, found_reason, _) = parts(status);
     assert_eq!((found_code, found_reason.as_str()), (code, reason), "{status:?}");
 }
 
+/// Asserts that exactly these fields were invalid.
 pub fn assert_invalid(status: &Status, fields: &[&str]) {
     let (code, _, found) = parts(status);
     assert_eq!(code, Code::InvalidArgument, "{status:?}");

@@ -73,7 +73,7 @@ struct Found<'a> {
 }
 
 impl StreamLookup {
-    pub fn route(self: Arc<Self>) -> Router {
+    pub(crate) fn route(self: Arc<Self>) -> Router {
         Router::new().route("/stream", post(answer)).with_state(self)
     }
 

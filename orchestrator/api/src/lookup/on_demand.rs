@@ -47,7 +47,7 @@ pub(crate) struct OnDemand {
 }
 
 impl OnDemand {
-    pub fn new(
+    pub(crate) fn new(
         config: OnDemandConfig,
         directory: &Arc<Directory>,
         access: &Arc<Access>,

@@ -3,7 +3,7 @@
 mod additions;
 mod admin;
 mod deferred_routes;
-pub mod listeners;
+pub(crate) mod listeners;
 pub(crate) mod peer_drain;
 pub(crate) mod readiness;
 mod routes;

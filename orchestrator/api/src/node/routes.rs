@@ -89,7 +89,7 @@ fn add_common_services(node: &NodeParts<'_>, stun: (String, Vec<u32>), additions
         directory: Arc::clone(node.directory),
         stopping: node.stopping.clone(),
     });
-    let signals = Arc::new(SignalRates::new());
+    let signals = Arc::new(SignalRates::default());
     node.spawn(Arc::clone(&signals).tidy());
     let peers = Opaque::new(PeerApi::new(PeerNode {
         signals,

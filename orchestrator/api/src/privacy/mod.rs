@@ -37,6 +37,7 @@ pub struct Privacy {
 }
 
 impl Privacy {
+    /// Follows the streams of a node's channels.
     pub fn new(directory: &Arc<Directory>) -> Self {
         let listings = Listings::new(directory.origins().clone());
         Self { directory: Arc::clone(directory), listings }

@@ -38,6 +38,7 @@ pub(crate) fn own_pass(key: &[u8; 32], website: &Url) -> Origin {
     Origin { uri: website.to_string(), headers: headers.expect("invariant: it is hexadecimal") }
 }
 
+/// Whether a request comes from a node of this cluster.
 pub fn has_pass(key: &[u8; 32], headers: &HeaderMap) -> bool {
     headers.get(PASS).is_some_and(|shown| is_seal(key, PASS, shown.as_bytes()))
 }

@@ -50,7 +50,7 @@ pub(crate) struct WebServerCheck {
 }
 
 impl WebServerCheck {
-    pub fn new(
+    pub(crate) fn new(
         config: WebServerConfig,
         patterns: Vec<StreamPattern>,
         privacy: Arc<Privacy>,
@@ -67,7 +67,7 @@ impl WebServerCheck {
         })
     }
 
-    pub fn router(self: Arc<Self>) -> Router {
+    pub(crate) fn router(self: Arc<Self>) -> Router {
         Router::new().fallback(answer).with_state(self)
     }
 

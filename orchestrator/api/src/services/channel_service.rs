@@ -53,6 +53,7 @@ pub struct ChannelApi {
 }
 
 impl ChannelApi {
+    /// Creates the service. Its streams end with `stopping`.
     pub fn new(
         directory: &Arc<Directory>,
         access: &Arc<Access>,

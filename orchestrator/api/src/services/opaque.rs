@@ -11,6 +11,7 @@ use std::sync::Arc;
 pub struct Opaque<T>(Arc<dyn Borrow<T> + Send + Sync>);
 
 impl<T: Send + Sync + 'static> Opaque<T> {
+    /// Wraps a service.
     pub fn new(value: T) -> Self {
         Self(Arc::new(value))
     }

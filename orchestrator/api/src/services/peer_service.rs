@@ -34,7 +34,7 @@ pub(crate) struct PeerApi {
 }
 
 impl PeerApi {
-    pub fn new(node: PeerNode) -> Self {
+    pub(crate) fn new(node: PeerNode) -> Self {
         let sessions = Arc::new(Semaphore::new(node.limits.max_sessions));
         Self {
             queues: SendQueues::new(node.directory.ownership().this()),

@@ -47,7 +47,7 @@ pub(crate) struct SignerApi {
 }
 
 impl SignerApi {
-    pub fn new(directory: &Arc<Directory>, access: Option<Arc<Access>>) -> Self {
+    pub(crate) fn new(directory: &Arc<Directory>, access: Option<Arc<Access>>) -> Self {
         Self {
             inner: StatementService::new(Arc::clone(directory), ServiceLimits::default()),
             directory: Arc::clone(directory),

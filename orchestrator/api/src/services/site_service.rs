@@ -119,6 +119,7 @@ fn describe(list: &SiteList) -> v1::Sites {
     v1::Sites { subnets: subnets.collect(), exits: list.exits().map(|it| it.to_string()).collect() }
 }
 
+/// Translates a site's mode for the API.
 pub fn site_mode(mode: SiteMode) -> v1::SiteMode {
     match mode {
         SiteMode::Share => v1::SiteMode::Share,

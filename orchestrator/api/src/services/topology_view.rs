@@ -88,7 +88,7 @@ pub(crate) fn finding_out(finding: &core_::Finding) -> v1::Finding {
 
 // ---- times ------------------------------------------------------------------------
 
-pub fn timestamp(time: SystemTime) -> prost_types::Timestamp {
+pub(crate) fn timestamp(time: SystemTime) -> prost_types::Timestamp {
     prost_types::Timestamp::from(time)
 }
 

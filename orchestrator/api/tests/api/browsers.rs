@@ -9,9 +9,8 @@ use espalier_test_node::{
     open, origin, until, within,
 };
 use http::Method;
-use prost::Message;
-use reqwest::{Response, StatusCode};
-use tonic::{Code, Status};
+use reqwest::StatusCode;
+use tonic::Code;
 
 fn report(bytes: u64) -> FromPeer {
     FromPeer::Report(v1::Report { bytes_from_cdn: bytes, ..v1::Report::default() })

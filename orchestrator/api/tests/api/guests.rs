@@ -3,7 +3,7 @@
 use espalier_orchestrator_node::config::NodeConfig;
 use espalier_proto::v1;
 use espalier_test_node::{
-    Bearer, FakePeer, TestNode, assert_refused, change, hex, open, origin, until,
+    Bearer, FakePeer, TestNode, assert_refused, hex, open, origin, set_public, until,
 };
 use tonic::{Code, Status};
 
@@ -14,7 +14,7 @@ async fn with_public_channel(guests_per_address: u32) -> TestNode {
     config.limits.guests_per_address = guests_per_address;
     let node = TestNode::start(config).await;
     node.create("news", &origin().await).await;
-    node.channels().update_channel(change("news", true)).await.unwrap();
+    node.channels().update_channel(set_public("news", true)).await.unwrap();
     node
 }
 
@@ -36,7 +36,8 @@ async fn guests_may_only_watch_and_only_while_a_channel_is_public() {
         let feed = node.signer_as(Bearer::new(GUEST)).watch_statements(request).await;
         assert_refused(&feed.unwrap_err(), Code::Unauthenticated, "TOKEN_MISSING");
     }
-    let changed = node.channels_as(Bearer::new(GUEST)).update_channel(change("news", false)).await;
+    let changed =
+        node.channels_as(Bearer::new(GUEST)).update_channel(set_public("news", false)).await;
     assert_eq!(changed.unwrap_err().code(), Code::Unauthenticated);
     let relay = v1::Open { role: v1::PeerRole::Relay.into(), ..open("news", 2) };
     let _relay = FakePeer::join(&node, GUEST, relay).await.unwrap();
@@ -44,7 +45,7 @@ async fn guests_may_only_watch_and_only_while_a_channel_is_public() {
 
     let mut guest = FakePeer::join(&node, GUEST, open("news", 1)).await.unwrap();
     guest.assigned(|it| !it.tracks.is_empty()).await;
-    node.channels().update_channel(change("news", false)).await.unwrap();
+    node.channels().update_channel(set_public("news", false)).await.unwrap();
     assert_refused(&guest.end().await, Code::Unauthenticated, "TOKEN_MISSING");
     node.node.shutdown().await;
 }

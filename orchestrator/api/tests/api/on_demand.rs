@@ -8,7 +8,7 @@ use axum::Router;
 use axum::routing::get;
 use espalier_orchestrator_node::config::{NodeConfig, OnDemandConfig};
 use espalier_proto::v1;
-use espalier_test_node::{FakePeer, TestNode, change, open, serve, until};
+use espalier_test_node::{FakePeer, TestNode, open, serve, set_public, until};
 use futures::future::join_all;
 
 const MASTER: &str = "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nlive/high/index.m3u8\n";
@@ -116,7 +116,7 @@ async fn a_channel_goes_when_nobody_watches_it() {
     let watched = named("watched").await.unwrap();
     let _guest = FakePeer::join(&node, "public", open(&watched, 1)).await.unwrap();
     let closed = named("closed").await.unwrap();
-    node.channels().update_channel(change(&closed, false)).await.unwrap();
+    node.channels().update_channel(set_public(&closed, false)).await.unwrap();
     let name = format!("channels/{}", named("idle").await.unwrap());
     until(|| async {
         node.channels().get_channel(v1::GetChannelRequest { name: name.clone() }).await.err()

@@ -11,7 +11,7 @@ use axum::routing::get;
 use espalier_orchestrator_node::config::{NodeConfig, WebServerConfig};
 use espalier_proto::v1;
 use espalier_test_node::{
-    FakePeer, TestNode, change, create_request, customer, hex, nowhere, open, serve, until,
+    FakePeer, TestNode, create_request, customer, hex, nowhere, open, serve, set_public, until,
 };
 use http::HeaderMap;
 
@@ -60,7 +60,7 @@ impl Site {
 
     async fn channel(&self, id: &str, path: &str, public: bool) {
         self.node.create(id, &format!("{}{path}", self.url)).await;
-        self.node.channels().update_channel(change(id, public)).await.unwrap();
+        self.node.channels().update_channel(set_public(id, public)).await.unwrap();
     }
 
     async fn answer(&self, uri: &str, headers: &[(&str, &str)]) -> reqwest::Response {
@@ -115,7 +115,7 @@ async fn only_the_files_of_a_public_stream_are_open() {
     .await;
     assert!(site.has_mark("hls/show.m3u8") && site.has_mark("hls/show-@.ts"));
 
-    site.node.channels().update_channel(change("show", false)).await.unwrap();
+    site.node.channels().update_channel(set_public("show", false)).await.unwrap();
     site.expect(401, &["/hls/show.m3u8", "/hls/show-8.ts", "/hls/show-2.key"], &[]).await;
     until(|| async { (!site.has_mark("hls")).then_some(()) }).await;
     let pass = site.seen.lock().unwrap()["x-espalier-pass"].to_str().unwrap().to_owned();

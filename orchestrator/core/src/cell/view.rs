@@ -1,9 +1,6 @@
 //! Read-only views of a cell's trees, for status and monitoring.
 
-use core::time::Duration;
-
 use espalier_protocol::{PeerId, PeerProfile, PeerReport, PeerRole, Source, TrackName};
-use serde::{Deserialize, Serialize};
 
 use crate::cell::audience::Counters;
 use crate::cell::commands::Alarm;

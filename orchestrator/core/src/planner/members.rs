@@ -11,7 +11,7 @@ use super::tree::{Tree, TreeKey};
 use super::{Forest, Reason, Timer, count};
 
 /// The most peers that are presumed gone in one event.
-pub(crate) const MAX_REMOVED_PER_EVENT: usize = 16;
+pub const MAX_REMOVED_PER_EVENT: usize = 16;
 
 /// How many tracks one peer may have.
 const MAX_TRACKS: usize = 16;

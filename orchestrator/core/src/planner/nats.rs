@@ -104,32 +104,23 @@ fn ordered(one: NatGroup, other: NatGroup) -> NatGroupPair {
     (one.min(other), one.max(other))
 }
 
-impl From<&PeerProfile> for NatGroup {
-    fn from(profile: &PeerProfile) -> Self {
-        let (class, asn) = (profile.nat, profile.locality.asn);
-        Self { class, asn }
+fn add_outcome(seen: &mut NatOutcomes, worked: bool) {
+    seen.worked = seen.worked << 1 | u16::from(worked);
+    seen.count = (seen.count + 1).min(MAX_OUTCOMES);
+    if seen.worked.trailing_ones() >= u32::from(MIN_TO_PAIR) {
+        seen.paired = true;
+    } else if seen.count >= MIN_TO_REFUSE && seen.worked.count_ones() <= 1 {
+        seen.paired = false;
     }
 }
 
-impl NatOutcomes {
-    fn take(&mut self, worked: bool) {
-        self.worked = self.worked << 1 | u16::from(worked);
-        self.count = (self.count + 1).min(MAX_OUTCOMES);
-        if self.worked.trailing_ones() >= u32::from(MIN_TO_PAIR) {
-            self.paired = true;
-        } else if self.count >= MIN_TO_REFUSE && self.worked.count_ones() <= 1 {
-            self.paired = false;
-        }
-    }
+fn all_worked(seen: NatOutcomes) -> bool {
+    seen.count >= MIN_TO_PAIR && seen.worked.count_ones() == u32::from(seen.count)
+}
 
-    fn all_worked(&self) -> bool {
-        self.count >= MIN_TO_PAIR && self.worked.count_ones() == u32::from(self.count)
-    }
-
-    /// Returns how many of the latest outcomes in a row were failures.
-    fn latest_failures(&self) -> u32 {
-        self.worked.trailing_zeros().min(self.count.into())
-    }
+/// Returns how many of the latest outcomes in a row were failures.
+fn latest_failures(seen: NatOutcomes) -> u32 {
+    seen.worked.trailing_zeros().min(seen.count.into())
 }
 
 impl NatPairs {
@@ -156,10 +147,10 @@ impl NatPairs {
         if pair.knows(one) || pair.knows(other) {
             return;
         }
-        pair.seen.take(worked);
+        add_outcome(&mut pair.seen, worked);
         pair.attempts = match worked {
             true => 0,
-            false => pair.attempts.max(pair.seen.latest_failures()),
+            false => pair.attempts.max(latest_failures(pair.seen)),
         };
         let due = now + pause(pair.attempts);
         pair.due = if worked { due } else { pair.due.max(due) };
@@ -169,7 +160,7 @@ impl NatPairs {
         }
         let seen = pair.seen;
         self.changed.insert(groups);
-        if should_connect(groups) && seen.all_worked() {
+        if should_connect(groups) && all_worked(seen) {
             self.forget(groups);
         }
     }
@@ -248,7 +239,7 @@ impl NatPairs {
         let mut pairs = Self::default();
         for (groups, seen) in seen {
             let pair = pairs.touch(groups);
-            (pair.seen, pair.attempts) = (seen, seen.latest_failures());
+            (pair.seen, pair.attempts) = (seen, latest_failures(seen));
             pair.due = now + pause(pair.attempts);
         }
         pairs.changed.clear();

@@ -20,6 +20,7 @@ pub struct Caller {
     /// The client's address; `None` if the request came through a proxy that does not name the
     /// client.
     pub address: Option<IpAddr>,
+    /// What the caller may do, and for which channels.
     pub grant: Grant,
     pub(super) signer: Arc<CallerSigner>,
 }

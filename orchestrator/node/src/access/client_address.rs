@@ -7,7 +7,7 @@ use espalier_process::network_of;
 /// The address of the client, determined once per request; `None` if the request came through a
 /// proxy that does not name the client.
 #[derive(Debug, Clone, Copy)]
-pub struct ClientAddress(pub(crate) Option<IpAddr>);
+pub struct ClientAddress(pub Option<IpAddr>);
 
 impl ClientAddress {
     /// Returns the address that the middleware has found.

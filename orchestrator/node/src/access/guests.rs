@@ -55,7 +55,7 @@ pub struct Guests {
 }
 
 /// Counts as a guest's session until it is dropped.
-pub(crate) struct CountedGuest {
+pub struct CountedGuest {
     _session: Counted,
     _messages: Counted,
 }

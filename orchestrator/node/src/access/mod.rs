@@ -43,15 +43,21 @@ use crate::registry::Registry;
 
 /// The tokens and keys with which this node checks its callers.
 pub struct Access {
+    /// Knows the accounts and the refused viewers.
     pub registry: Arc<Registry>,
+    /// Limits the customers' requests.
     pub rates: RequestRates,
     /// The key for what only nodes may compute. It is the same in the whole cluster.
     pub key: [u8; 32],
+    /// Counts the viewers without a token.
     pub guests: Guests,
     /// The open calls to the standard services, which serve everybody.
     pub open_calls: NetworkCounts,
+    /// Verify and issue viewer tokens.
     pub keys: SharedKeys,
+    /// Signs the callers of forwarded calls.
     pub signer: Arc<CallerSigner>,
+    /// The node's view of the cluster.
     pub cluster: ClusterHandle,
 }
 
@@ -223,6 +229,7 @@ impl Access {
     }
 }
 
+/// Returns the token in the header `Authorization`.
 pub fn bearer(headers: &HeaderMap) -> Result<&str, AccessError> {
     let value = headers.get(AUTHORIZATION).ok_or(AccessError::Missing)?;
     let text = value.to_str().map_err(|_| AccessError::Unknown)?;

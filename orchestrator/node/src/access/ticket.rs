@@ -26,13 +26,19 @@ pub(crate) struct TicketKey([u8; 32]);
 impl TicketKey {
     /// Creates a key from 32 secret bytes.
     #[must_use]
-    pub fn new(key: [u8; 32]) -> Self {
+    pub(crate) fn new(key: [u8; 32]) -> Self {
         Self(key)
     }
 
     /// Makes a ticket for `peer` in `cell` that expires `lifetime` after `now`.
     #[must_use]
-    pub fn seal(&self, cell: &CellId, peer: u64, now: SystemTime, lifetime: Duration) -> Vec<u8> {
+    pub(crate) fn seal(
+        &self,
+        cell: &CellId,
+        peer: u64,
+        now: SystemTime,
+        lifetime: Duration,
+    ) -> Vec<u8> {
         let expiry = unix_seconds(now).saturating_add(lifetime.as_secs());
         let expiry = expiry.to_be_bytes();
         let tag = self.mac(cell, peer, expiry).finalize().into_bytes();

@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 
 /// One value of each type that has been asked for. Values are never removed, so no lock is needed.
 #[derive(Default)]
-pub(crate) struct FeatureState(OnceLock<Box<Entry>>);
+pub struct FeatureState(OnceLock<Box<Entry>>);
 
 struct Entry {
     value: Box<dyn Any + Send + Sync>,

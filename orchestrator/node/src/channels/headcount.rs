@@ -14,7 +14,7 @@ const MAX_PER_NETWORK: usize = 2_000;
 const MAX_VIEWERS: usize = 200_000;
 
 #[derive(Debug, Default)]
-pub(crate) struct Headcount {
+pub struct Headcount {
     /// From when each viewer counts, and its last sign.
     seen: HashMap<IpAddr, HashMap<u64, (Instant, Instant)>>,
     entries: usize,

@@ -134,7 +134,7 @@ type Differences = Vec<((Condition, u8), Instant)>;
 impl Observer {
     /// Runs until the channel's actor or its signer has ended. A channel without changes costs no
     /// time.
-    pub async fn run(mut self) {
+    pub(crate) async fn run(mut self) {
         let mut accounts = self.registry.follow_accounts();
         let mut differences = Differences::new();
         let mut reading = None;

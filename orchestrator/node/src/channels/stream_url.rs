@@ -12,6 +12,7 @@ const MAX_WORDS: usize = 16;
 pub struct StreamUrl(String);
 
 impl StreamUrl {
+    /// Returns `None` if the text is no URL of a stream.
     pub fn parse(text: &str) -> Option<Self> {
         let url = Url::parse(text).ok()?;
         let port = url.port().filter(|it| ![80, 443].contains(it));
@@ -31,10 +32,12 @@ impl StreamUrl {
         Some(Self(parts.join("/")))
     }
 
+    /// Returns the host and the path.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
+    /// Returns what precedes the path.
     pub fn host(&self) -> &str {
         self.0.split('/').next().unwrap_or_default()
     }
@@ -45,6 +48,7 @@ impl StreamUrl {
         ends.flat_map(|(end, _)| ["m3u8", "mpd"].map(|it| Self(format!("{}.{it}", &self.0[..end]))))
     }
 
+    /// Returns the URL without its file name.
     pub fn folder(&self) -> &str {
         self.0.rsplit_once('/').map_or(&self.0, |it| it.0)
     }

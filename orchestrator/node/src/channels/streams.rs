@@ -14,9 +14,13 @@ use crate::registry::ChannelRecord;
 /// A stream, and the channel that has it.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Stream {
+    /// Its URL, in the form that is compared.
     pub url: StreamUrl,
+    /// How the node reads it.
     pub origin: Origin,
+    /// `None` if no channel has it.
     pub channel: Option<ChannelId>,
+    /// Whether viewers need no token.
     pub is_public: bool,
 }
 
@@ -57,6 +61,7 @@ pub struct Streams {
 }
 
 impl Streams {
+    /// Creates an empty list.
     pub fn new(web_server: Option<WebServerConfig>) -> Self {
         Self { web_server, ..Self::default() }
     }

@@ -109,13 +109,13 @@ impl GeoDatabase {
 }
 
 #[cfg(test)]
-pub mod tests {
+pub(crate) mod tests {
     use ipnet::IpNet;
 
     use super::*;
 
     /// A value in a record of a test database.
-    pub enum Value {
+    pub(crate) enum Value {
         Text(&'static str),
         Number(u32),
         Short(u16),
@@ -160,7 +160,7 @@ pub mod tests {
     }
 
     /// Returns the bytes of a database with one record, for one IPv4 subnet.
-    pub fn bytes(subnet: &str, record: &Value) -> Vec<u8> {
+    pub(crate) fn bytes(subnet: &str, record: &Value) -> Vec<u8> {
         let IpNet::V4(subnet) = subnet.parse().unwrap() else {
             panic!("{subnet} is no IPv4 subnet");
         };
@@ -199,7 +199,7 @@ pub mod tests {
         ])
     }
 
-    pub fn database(subnet: &str, record: &Value) -> GeoDatabase {
+    pub(crate) fn database(subnet: &str, record: &Value) -> GeoDatabase {
         GeoDatabase(Reader::from_source(bytes(subnet, record)).unwrap(), OnceCell::new())
     }
 

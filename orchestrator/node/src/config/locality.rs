@@ -17,7 +17,9 @@ pub struct LocalityConfig {
     pub sites: SiteTable,
     /// The subnets of trusted proxies, which name the client in `x-forwarded-for`.
     pub proxies: Vec<IpNet>,
-    pub(crate) countries: Option<Arc<GeoDatabase>>,
+    /// Finds the country of an address.
+    pub countries: Option<Arc<GeoDatabase>>,
+    /// Finds its autonomous system.
     pub systems: Option<Arc<GeoDatabase>>,
     /// The region of this node, or 0. A peer without a known region is assigned to it if the peer's
     /// round-trip time is short.

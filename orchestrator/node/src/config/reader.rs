@@ -55,6 +55,7 @@ impl<'a> Section<'a> {
             .push(Mistake { key: self.path_of(key), problem: problem.into() });
     }
 
+    /// Reads a string.
     pub fn text(&mut self, key: &str) -> Option<String> {
         let value = self.table.remove(key)?;
         self.as_text(key, value)
@@ -136,6 +137,7 @@ impl<'a> Section<'a> {
             .ok()
     }
 
+    /// Reads a table.
     pub fn section(&mut self, key: &str) -> Option<Section<'a>> {
         let value = self.table.remove(key)?;
         self.as_section(key, value)

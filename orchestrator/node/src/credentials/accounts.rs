@@ -35,11 +35,15 @@ pub trait Account: Serialize + DeserializeOwned {
 /// A user of the cluster with its own channels, API tokens, issuers and webhooks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Customer {
+    /// Its name.
     pub name: String,
     /// The ids of its channels begin with this. No prefix begins with another one.
     pub prefix: String,
+    /// The most channels that it may have.
     pub max_channels: u32,
+    /// The most peers in all of its channels.
     pub max_viewers: u32,
+    /// The rate at which its tokens may call the API.
     pub max_requests_per_second: u32,
     /// When it was created, in milliseconds since the Unix epoch. This tells its records from those of
     /// earlier customers. Since format 4.
@@ -63,21 +67,27 @@ impl Customer {
 /// A public key that may sign viewer tokens for the channels of its grant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Issuer {
+    /// Its name.
     pub name: String,
+    /// The key that verifies its viewer tokens.
     pub public_key_pem: String,
+    /// The channels for which its tokens count.
     pub grant: Grant,
 }
 
 /// A receiver of the events that its grant may see.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Webhook {
+    /// Its name.
     pub name: String,
+    /// Where its events are posted.
     pub uri: String,
     /// Patterns of the types of events; empty: all types.
     pub types: Vec<String>,
     /// The key of the signatures.
     #[serde(with = "secret::base64_32")]
     pub secret: [u8; 32],
+    /// The channels whose events it gets.
     pub grant: Grant,
 }
 
@@ -96,7 +106,9 @@ impl Account for Customer {
 /// The named sites for all channels of a customer, or for those of the operator.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sites {
+    /// `None` for the operator's own.
     pub customer: Option<String>,
+    /// The subnets and exits.
     pub list: SiteList,
 }
 
@@ -115,6 +127,7 @@ impl Account for Sites {
 
 /// A record with rights of its own.
 pub trait Granted: Account {
+    /// Returns its channels and its customer.
     fn grant(&self) -> &Grant;
 }
 
@@ -145,7 +158,7 @@ granted!(ApiToken: "api token", Issuer: "issuer", Webhook: "webhook");
 /// The accounts in the cluster's state, and in a backup.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct StoredAccounts {
+pub struct StoredAccounts {
     /// The API tokens that were created with the API.
     pub made: Vec<ApiToken>,
     /// Hashes of revoked tokens that come from the cluster key file or from `api_tokens_file`.
@@ -160,7 +173,9 @@ pub(crate) struct StoredAccounts {
 /// The accounts that a node accepts at present.
 #[derive(Default)]
 pub struct Accounts {
+    /// The accounts that the cluster stores.
     pub stored: StoredAccounts,
+    /// The API tokens among them, and the node's own.
     pub tokens: ApiTokens,
 }
 
@@ -180,6 +195,7 @@ impl Accounts {
         Self { stored, tokens }
     }
 
+    /// Returns the customer with this name.
     pub fn customer(&self, name: &str) -> Option<&Customer> {
         self.stored.customers.iter().find(|it| it.name == name)
     }

@@ -47,7 +47,12 @@ pub enum AccessError {
     IssuerDeleted,
     /// The token's customer makes too many requests.
     #[error("the customer makes more than {limit} requests per second, which is its limit")]
-    Rate { limit: u32, wait: Duration },
+    Rate {
+        /// The limit.
+        limit: u32,
+        /// How long until the next request is allowed.
+        wait: Duration,
+    },
     /// The node would not know whether the token has been revoked.
     #[error("no majority of the cluster's nodes can be reached from here")]
     CutOff,
@@ -55,5 +60,8 @@ pub enum AccessError {
     #[error(
         "the clocks of the nodes differ by {seconds} seconds: `espalier status` shows which one is wrong"
     )]
-    Clock { seconds: u64 },
+    Clock {
+        /// The difference.
+        seconds: u64,
+    },
 }

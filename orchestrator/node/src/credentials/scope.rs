@@ -31,6 +31,7 @@ pub enum Scope {
 }
 
 impl Scope {
+    /// All scopes.
     pub const ALL: [Self; 8] = [
         Self::ChannelsRead,
         Self::ChannelsWrite,
@@ -42,6 +43,7 @@ impl Scope {
         Self::AuthWrite,
     ];
 
+    /// Returns its name in the API.
     pub fn name(self) -> &'static str {
         match self {
             Self::ChannelsRead => "channels:read",
@@ -91,6 +93,7 @@ impl TryFrom<String> for Scope {
 /// The rights of a token: its scopes, and the channels that they apply to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
+    /// The permitted scopes.
     pub can: BTreeSet<Scope>,
     /// Channel ids, in which `*` matches any characters. If the list is empty, the token is valid
     /// for all channels.
@@ -107,6 +110,7 @@ impl Grant {
         Self { can: Scope::ALL.into(), channels: Vec::new(), customer: None }
     }
 
+    /// Whether it applies to a channel.
     pub fn reaches(&self, channel: &ChannelId) -> bool {
         let mut patterns = self.channels.iter();
         self.channels.is_empty() || patterns.any(|pattern| matches(pattern, channel.as_str()))

@@ -23,10 +23,14 @@ pub enum TokenOrigin {
 /// as encrypted JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApiToken {
+    /// Its name.
     pub name: String,
+    /// The hash of the token, which itself is not stored.
     #[serde(with = "secret::base64_32")]
     pub sha256: [u8; 32],
+    /// What it may do, and for which channels.
     pub grant: Grant,
+    /// Where it is defined.
     #[serde(skip)]
     pub origin: TokenOrigin,
     /// Seconds since the Unix epoch; 0 if unknown.
@@ -37,6 +41,7 @@ pub struct ApiToken {
 }
 
 impl ApiToken {
+    /// Whether it has expired by this node's clock.
     pub fn has_expired(&self) -> bool {
         self.expires.is_some_and(|expires| expires <= now())
     }

@@ -7,7 +7,7 @@
 use core::time::Duration;
 
 /// The longest time that a peer may take to leave after it was asked to.
-pub const WITHIN: Duration = Duration::from_millis(200);
+pub(super) const WITHIN: Duration = Duration::from_millis(200);
 /// The share of the limit that is used, in percent. The rest is a reserve, because peers that were
 /// asked at different moments can arrive together.
 const USED: u32 = 80;

@@ -23,7 +23,7 @@ pub(crate) struct RoundTrip {
 
 impl RoundTrip {
     /// Records the time if the message is an assignment. Called when the message is sent.
-    pub fn sent(&self, message: &v1::NodeMessage) {
+    pub(crate) fn sent(&self, message: &v1::NodeMessage) {
         if let Some(Kind::Assignment(assignment)) = &message.kind
             && let Some(generation) = assignment.generation
         {
@@ -32,7 +32,7 @@ impl RoundTrip {
     }
 
     /// Returns the round trip if this is the first acknowledgement of the last assignment.
-    pub fn acknowledged(&self, acknowledged: &Generation) -> Option<Duration> {
+    pub(crate) fn acknowledged(&self, acknowledged: &Generation) -> Option<Duration> {
         let mut left = lock(&self.left);
         let (_, since) = left.take_if(|(generation, _)| generation == acknowledged)?;
         Some(since.elapsed())

@@ -163,7 +163,7 @@ impl SessionSender {
 
 /// The receiving half: the stream that tonic sends.
 #[derive(Debug)]
-pub(crate) struct Outgoing {
+pub struct Outgoing {
     queue: mpsc::Receiver<Box<v1::NodeMessage>>,
     /// Completes once, when the session ends.
     ended: Fuse<Pin<Box<WaitForCancellationFutureOwned>>>,

@@ -51,7 +51,7 @@ pub(crate) struct SessionHandle {
 }
 
 /// The sessions of one shard at this node.
-pub(crate) struct ShardGateway {
+pub struct ShardGateway {
     shard: ShardId,
     this: NodeId,
     started: Instant,
@@ -73,7 +73,12 @@ pub(crate) struct SessionGuard {
 }
 
 impl ShardGateway {
-    pub fn new(shard: ShardId, this: NodeId, boot: u64, forwarder: Arc<SignalForwarder>) -> Self {
+    pub(crate) fn new(
+        shard: ShardId,
+        this: NodeId,
+        boot: u64,
+        forwarder: Arc<SignalForwarder>,
+    ) -> Self {
         Self {
             shard,
             this,
@@ -86,17 +91,17 @@ impl ShardGateway {
     }
 
     /// Returns the id of this node.
-    pub fn this(&self) -> NodeId {
+    pub(crate) fn this(&self) -> NodeId {
         self.this
     }
 
     /// Lets peers attach to a cell of the shard.
-    pub fn add(&self, cell: &CellId) {
+    pub(crate) fn add(&self, cell: &CellId) {
         self.update(|sessions, _| sessions.add_cell(cell));
     }
 
     /// Ends the sessions of a cell.
-    pub fn end(&self, cell: &CellId, reason: EndReason) {
+    pub(crate) fn end(&self, cell: &CellId, reason: EndReason) {
         self.update(|sessions, _| sessions.end_cell(cell, reason));
     }
 
@@ -107,7 +112,7 @@ impl ShardGateway {
     /// Returns an error when the peer already has a session here that is newer or that the caller
     /// may not replace, when the cell does not run here, or when too many messages wait for the
     /// owner.
-    pub fn open_session(
+    pub(crate) fn open_session(
         self: &Arc<Self>,
         cell: &CellId,
         (opened, proven): (SessionOpened, bool),
@@ -145,7 +150,7 @@ impl ShardGateway {
     }
 
     /// Returns the number of sessions.
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         lock(&self.sessions).sessions().count()
     }
 
@@ -167,7 +172,7 @@ impl ShardGateway {
     }
 
     /// Handles a message of the owner, if the stream on which it was sent is still open.
-    pub fn receive(&self, opening: u64, message: ToGateway) {
+    pub(crate) fn receive(&self, opening: u64, message: ToGateway) {
         self.update(|sessions, _| {
             if sessions.is_open(opening) {
                 sessions.receive(message);
@@ -192,7 +197,11 @@ impl ShardGateway {
 
     /// Opens and ends the stream to the shard's owner as the engine says, for as long as the future
     /// is polled.
-    pub async fn run(self: Arc<Self>, ownership: Arc<dyn Ownership>, local: Arc<ShardOwner>) {
+    pub(crate) async fn run(
+        self: Arc<Self>,
+        ownership: Arc<dyn Ownership>,
+        local: Arc<ShardOwner>,
+    ) {
         let mut owner = ownership.owner(self.shard);
         let mut stream = OptionFuture::from(None);
         loop {
@@ -297,7 +306,7 @@ impl ShardGateway {
 
 impl SessionGuard {
     /// Returns whether the session is its peer's newest one at this gateway.
-    pub fn is_current(&self) -> bool {
+    pub(crate) fn is_current(&self) -> bool {
         lock(&self.gateway.sessions).is_current(&self.cell, self.peer, self.number)
     }
 
@@ -305,7 +314,7 @@ impl SessionGuard {
     ///
     /// # Errors
     /// Returns an error when too many messages wait for the owner.
-    pub fn update(&self, update: PeerUpdate) -> Result<(), SessionError> {
+    pub(crate) fn update(&self, update: PeerUpdate) -> Result<(), SessionError> {
         let updated = self
             .gateway
             .update(|sessions, _| sessions.update_peer(&self.cell, self.peer, self.number, update));
@@ -313,14 +322,14 @@ impl SessionGuard {
     }
 
     /// Forwards the peer's counters to the cell's owner, at most once per second.
-    pub fn report(&self, report: PeerReport) {
+    pub(crate) fn report(&self, report: PeerReport) {
         self.gateway.update(|sessions, _| {
             sessions.report(&self.cell, self.peer, self.number, report);
         });
     }
 
     /// Forwards a signal to another peer.
-    pub fn signal(&self, to: PeerId, signal: v1::Signal) {
+    pub(crate) fn signal(&self, to: PeerId, signal: v1::Signal) {
         self.gateway.update(|sessions, now| {
             sessions.signal(&self.cell, (self.peer, to), signal, now);
         });
@@ -328,7 +337,7 @@ impl SessionGuard {
     }
 
     /// Reports that the peer has left permanently.
-    pub fn leave(&self) {
+    pub(crate) fn leave(&self) {
         self.gateway.update(|sessions, _| sessions.leave(&self.cell, self.peer, self.number));
     }
 }

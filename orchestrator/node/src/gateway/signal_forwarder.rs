@@ -24,7 +24,7 @@ use crate::owner::ownership::Ownership;
 const MAX_WAITING: usize = 1_024;
 
 /// The streams to the other gateways.
-pub(crate) struct SignalForwarder {
+pub struct SignalForwarder {
     ownership: Arc<dyn Ownership>,
     streams: Mutex<BTreeMap<NodeId, mpsc::Sender<wire::ForwardedSignal>>>,
     /// The node's runtime. Actors send signals on threads with a runtime of their own.
@@ -32,7 +32,7 @@ pub(crate) struct SignalForwarder {
 }
 
 impl SignalForwarder {
-    pub fn new(ownership: Arc<dyn Ownership>) -> Self {
+    pub(crate) fn new(ownership: Arc<dyn Ownership>) -> Self {
         Self { ownership, streams: Mutex::default(), runtime: Handle::current() }
     }
 

@@ -53,7 +53,7 @@ fn describe() {
 pub(crate) struct SessionGauge(());
 
 impl SessionGauge {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         counter!(SESSIONS_OPENED).increment(1);
         gauge!(SESSIONS).increment(1.0);
         Self(())
@@ -78,10 +78,12 @@ pub(crate) fn engine_replaced() {
     counter!(ENGINES).increment(1);
 }
 
+/// Counts a page that plays without the tree.
 pub fn bystander(reason: &'static str) {
     counter!(BYSTANDERS, "reason" => reason).increment(1);
 }
 
+/// Counts a call that was refused before it reached a service.
 pub fn call_refused(reason: &'static str) {
     counter!(REFUSED, "reason" => reason).increment(1);
 }

@@ -28,7 +28,7 @@ const MAX_WAITING: usize = 32_768;
 
 /// Why a gateway's stream is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum StreamRefused {
+pub enum StreamRefused {
     /// This node does not own the shard, or its actors have not started yet.
     #[error("this node does not own the shard")]
     NotOwner,
@@ -168,7 +168,7 @@ impl GatewayReader {
 
 /// The open streams of one shard.
 #[derive(Default)]
-pub(crate) struct GatewaySenders {
+pub struct GatewaySenders {
     streams: Mutex<GatewayStreams<GatewayStream>>,
     /// Notified when the log has not accepted a decision. All cells of the shard must then
     /// restart.

@@ -12,7 +12,7 @@ use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_f
 use prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorSet};
 
 /// An earlier release. Its patch releases have the same API.
-pub(crate) struct OlderRelease {
+pub struct OlderRelease {
     version: &'static str,
     /// The newest data format that it reads.
     format: u32,
@@ -48,7 +48,7 @@ static CURRENT: LazyLock<Schema> =
 impl OlderRelease {
     /// Returns the release that a node has reported; `None` if it is this one or a newer one. Without
     /// a report, this is the oldest release that reads the cluster's format.
-    pub fn of(reported: Option<&str>, format: u32) -> Option<&'static Self> {
+    pub(crate) fn of(reported: Option<&str>, format: u32) -> Option<&'static Self> {
         RELEASES.iter().find(|release| match reported {
             Some(version) => version.split('.').take(2).eq(release.version.split('.')),
             None => release.format >= format,

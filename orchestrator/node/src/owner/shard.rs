@@ -28,7 +28,7 @@ pub(crate) trait CellParent: Send + Sync {
 }
 
 /// One shard at this node.
-pub(crate) struct ShardOwner {
+pub struct ShardOwner {
     shard: ShardId,
     log: Arc<dyn Log>,
     arbiters: Arc<Arbiters>,
@@ -60,7 +60,12 @@ struct Actor {
 }
 
 impl ShardOwner {
-    pub fn new(shard: ShardId, log: Arc<dyn Log>, arbiters: Arc<Arbiters>, timing: Timing) -> Self {
+    pub(crate) fn new(
+        shard: ShardId,
+        log: Arc<dyn Log>,
+        arbiters: Arc<Arbiters>,
+        timing: Timing,
+    ) -> Self {
         Self {
             shard,
             log,
@@ -72,12 +77,12 @@ impl ShardOwner {
         }
     }
 
-    pub fn shard(&self) -> ShardId {
+    pub(crate) fn shard(&self) -> ShardId {
         self.shard
     }
 
     /// Runs the shard's actors whenever this node leads, until `stopping` is cancelled.
-    pub async fn run(
+    pub(crate) async fn run(
         self: Arc<Self>,
         mut leading: watch::Receiver<Option<u64>>,
         stopping: CancellationToken,
@@ -163,7 +168,7 @@ impl ShardOwner {
     }
 
     /// Adds a cell, and starts its actor if this node leads the shard.
-    pub async fn add(&self, cell: CellId, channel: Arc<dyn CellParent>) {
+    pub(crate) async fn add(&self, cell: CellId, channel: Arc<dyn CellParent>) {
         let _changing = self.changing.lock().await;
         lock(&self.inner).cells.insert(cell.clone(), Arc::downgrade(&channel));
         if self.term().is_some() {
@@ -173,7 +178,7 @@ impl ShardOwner {
 
     /// Removes a cell and stops its actor. With `deleted`, the actor first informs every
     /// gateway.
-    pub async fn remove(&self, cell: &CellId, deleted: bool) {
+    pub(crate) async fn remove(&self, cell: &CellId, deleted: bool) {
         let _changing = self.changing.lock().await;
         let actor = {
             let mut inner = lock(&self.inner);
@@ -188,7 +193,7 @@ impl ShardOwner {
     }
 
     /// Returns a cell's actor, if it runs here.
-    pub fn cell(&self, cell: &CellId) -> Option<CellHandle> {
+    pub(crate) fn cell(&self, cell: &CellId) -> Option<CellHandle> {
         let inner = lock(&self.inner);
         let actor = inner.running.as_ref()?.actors.get(cell)?;
         Some(actor.handle.clone())
@@ -198,7 +203,7 @@ impl ShardOwner {
     ///
     /// # Errors
     /// Returns [`HandleError::NoOwner`] when the actor does not run here.
-    pub fn actor(&self, cell: &CellId) -> Result<CellHandle, HandleError> {
+    pub(crate) fn actor(&self, cell: &CellId) -> Result<CellHandle, HandleError> {
         self.cell(cell).ok_or(HandleError::NoOwner)
     }
 

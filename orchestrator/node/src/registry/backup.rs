@@ -35,8 +35,10 @@ pub enum Part {
     /// The keys that the nodes share.
     Keys {
         #[serde(with = "secret::base64_32")]
+        /// The key of resume tickets.
         ticket: [u8; 32],
         #[serde(with = "secret::base64_32")]
+        /// The key with which the nodes issue viewer tokens.
         issuer: [u8; 32],
     },
     /// API tokens and the other accounts.
@@ -47,7 +49,7 @@ pub enum Part {
 
 /// A channel in a backup.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct BackupChannel {
+pub struct BackupChannel {
     #[serde(flatten)]
     pub record: ChannelRecord,
     #[serde(flatten)]

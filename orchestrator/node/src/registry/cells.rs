@@ -9,12 +9,12 @@ use espalier_orchestrator_core::{CellId, ChannelId, Locality, ShardId};
 use super::{Registry, RegistryError};
 
 /// The states of one channel's cells, as far as this node has applied them.
-pub(crate) struct CellStates<'a> {
-    pub registry: &'a Registry,
-    pub channel: &'a ChannelId,
-    pub incarnation: u64,
+pub struct CellStates<'a> {
+    pub(crate) registry: &'a Registry,
+    pub(crate) channel: &'a ChannelId,
+    pub(crate) incarnation: u64,
     /// The channel's own shard.
-    pub home: ShardId,
+    pub(crate) home: ShardId,
 }
 
 impl CellStates<'_> {

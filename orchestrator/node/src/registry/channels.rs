@@ -28,7 +28,7 @@ pub(crate) struct Changed {
 }
 
 /// The channels that the cluster's directory contains.
-pub(crate) struct KnownChannels(MetaState);
+pub struct KnownChannels(MetaState);
 
 impl KnownChannels {
     /// Returns the ids of the active channels after this one, in order.

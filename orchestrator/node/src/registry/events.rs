@@ -16,7 +16,7 @@ use crate::secret;
 const MAX_EXAMINED: usize = 2_000;
 
 /// Events that follow a number.
-pub(crate) struct EventPage {
+pub struct EventPage {
     pub events: Vec<Event>,
     /// The number of the last event that was examined.
     pub position: u64,
@@ -157,6 +157,7 @@ impl Registry {
         delivery.unwrap_or_default()
     }
 
+    /// Returns the operation that stores how far a webhook's delivery has come.
     pub fn delivery_op(
         &self,
         webhook: &Webhook,

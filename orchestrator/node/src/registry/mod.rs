@@ -104,6 +104,7 @@ impl From<MetaError> for RegistryError {
 }
 
 impl Registry {
+    /// Creates the registry. `key` encrypts its secrets; `own_tokens` come from the node's configuration.
     pub fn new(cluster: ClusterHandle, key: &[u8; 32], own_tokens: Vec<ApiToken>) -> Self {
         let registry = Self {
             cluster,

@@ -24,6 +24,7 @@ const REVISION: char = '.';
 /// [`NewerSettings`] beside them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChannelRecord {
+    /// The channel's id.
     pub id: ChannelId,
     /// The address of the HLS playlist.
     pub origin_uri: String,
@@ -65,7 +66,9 @@ pub struct ChannelRecord {
 /// A header that is sent to the origin. Its value is secret, so `Debug` shows only the name.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeaderRecord {
+    /// The header's name.
     pub name: String,
+    /// Its value, which is secret.
     pub value: String,
 }
 
@@ -133,7 +136,7 @@ impl core::fmt::Debug for SigningRecord {
 /// A pinned Ed25519 public key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub(crate) struct PublicKeyRecord(#[serde(with = "secret::base64_32")] pub [u8; 32]);
+pub struct PublicKeyRecord(#[serde(with = "secret::base64_32")] pub [u8; 32]);
 
 /// Why a channel's record cannot be read or written.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -162,6 +165,7 @@ impl ChannelRecord {
     /// The label of a channel that a viewer's page has caused. It is deleted when it is idle.
     pub const ON_DEMAND: &str = "espalier/on-demand";
 
+    /// Whether the node created the channel because somebody watched.
     pub fn is_on_demand(&self) -> bool {
         self.labels.contains_key(Self::ON_DEMAND)
     }

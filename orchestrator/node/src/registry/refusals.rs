@@ -22,9 +22,11 @@ const CLOCK_SKEW: u64 = 10;
 /// A viewer's token, or the viewer itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Refused {
+    /// A token, by its id.
     Token(String),
     /// The token with which a removed viewer has watched.
     TokenOf(PeerId, String),
+    /// A viewer.
     Peer(PeerId),
 }
 

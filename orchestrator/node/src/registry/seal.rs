@@ -25,7 +25,7 @@ pub struct SealError {
 pub(crate) struct Sealer(XChaCha20Poly1305);
 
 impl Sealer {
-    pub fn new(key: &[u8; 32]) -> Self {
+    pub(crate) fn new(key: &[u8; 32]) -> Self {
         Self(XChaCha20Poly1305::new(key.into()))
     }
 
@@ -33,7 +33,7 @@ impl Sealer {
     ///
     /// # Errors
     /// If the secret is longer than the cipher allows. No secret of a cluster is.
-    pub fn seal(&self, what: &str, secret: &[u8]) -> Result<Sealed, SealError> {
+    pub(crate) fn seal(&self, what: &str, secret: &[u8]) -> Result<Sealed, SealError> {
         let nonce = secret::random::<NONCE>();
         let payload = Payload { msg: secret, aad: what.as_bytes() };
         let sealed = self.0.encrypt(&XNonce::from(nonce), payload).map_err(|_| failed(what))?;
@@ -44,7 +44,7 @@ impl Sealer {
     ///
     /// # Errors
     /// If the secret is damaged, or was encrypted with another key or for another purpose.
-    pub fn open(&self, what: &str, sealed: &Sealed) -> Result<Vec<u8>, SealError> {
+    pub(crate) fn open(&self, what: &str, sealed: &Sealed) -> Result<Vec<u8>, SealError> {
         let (nonce, sealed) =
             sealed.as_bytes().split_first_chunk::<NONCE>().ok_or_else(|| failed(what))?;
         let payload = Payload { msg: sealed, aad: what.as_bytes() };

@@ -42,13 +42,19 @@ const MAX_AGENT: usize = 128;
 
 /// The parts of the node that sessions use.
 pub struct PeerNode {
+    /// The node's channels.
     pub directory: Arc<Directory>,
+    /// Checks tokens and tickets.
     pub access: Arc<Access>,
+    /// The configured limits.
     pub limits: Limits,
+    /// The configured STUN servers.
     pub stun_uris: Vec<String>,
     /// The host and the ports of the node's own STUN service; no ports if it has none.
     pub stun: (String, Vec<u32>),
+    /// Finds the location of an address.
     pub locator: Arc<Locator>,
+    /// Limits the rate of signals.
     pub signals: Arc<SignalRates>,
     /// The features that take part in sessions.
     pub hooks: Vec<Arc<dyn SessionHooks>>,
@@ -57,13 +63,17 @@ pub struct PeerNode {
 /// Runs the session of one peer: admits the peer, reads its messages, and ends the session if the
 /// channel starts to refuse the peer.
 pub struct Admission {
+    /// What all sessions of the node share.
     pub node: Arc<PeerNode>,
     /// One permit for each session that the node may have.
     pub sessions: Arc<Semaphore>,
+    /// The headers of the call.
     pub metadata: MetadataMap,
+    /// The peer's address.
     pub address: ClientAddress,
     /// Set if the peer has no token.
     pub guest: Option<CountedGuest>,
+    /// Takes the messages for the peer.
     pub sender: SessionSender,
     /// Keeps the queue of the peer's messages open, if the peer sends them in separate `Send`
     /// calls. Browsers do, because they cannot stream requests.
@@ -428,12 +438,12 @@ pub(crate) struct TrackSelection {
 }
 
 impl TrackSelection {
-    pub fn new(names: Vec<TrackName>, parts: bool, access: &Arc<Access>) -> Self {
+    pub(super) fn new(names: Vec<TrackName>, parts: bool, access: &Arc<Access>) -> Self {
         Self { names, parts, is_kept_back: false, access: Arc::clone(access) }
     }
 
     /// Replaces the choice, and returns the tracks to request from the owner.
-    pub fn change(&mut self, names: Vec<TrackName>, parts: bool) -> Vec<TrackName> {
+    pub(super) fn change(&mut self, names: Vec<TrackName>, parts: bool) -> Vec<TrackName> {
         (self.names, self.parts) = (names, parts);
         self.wanted_tracks()
     }

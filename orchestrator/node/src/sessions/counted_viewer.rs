@@ -16,7 +16,7 @@ impl CountedViewer {
     ///
     /// # Errors
     /// If the customer has too many viewers.
-    pub fn new(
+    pub(super) fn new(
         cluster: &ClusterHandle,
         customer: &Customer,
         returns: bool,

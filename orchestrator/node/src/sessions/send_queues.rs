@@ -55,12 +55,13 @@ pub enum SendOutcome {
 
 /// Removes the session's queue when dropped.
 #[derive(Debug)]
-pub(crate) struct QueueGuard {
+pub struct QueueGuard {
     queues: Arc<SendQueues>,
     name: Name,
 }
 
 impl SendQueues {
+    /// Creates the queues of a node.
     pub fn new(this: NodeId) -> Arc<Self> {
         let inner = Mutex::default();
         Arc::new(Self { this, inner })
@@ -123,7 +124,7 @@ impl MessageQueue {
 
 impl QueueGuard {
     /// Returns the name that the peer uses for the session.
-    pub fn name(&self) -> Vec<u8> {
+    pub(crate) fn name(&self) -> Vec<u8> {
         self.name.to_vec()
     }
 }

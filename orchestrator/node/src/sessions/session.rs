@@ -28,7 +28,7 @@ const MAX_SDP: usize = 64 * 1024;
 const MAX_LINE: usize = 4 * 1024;
 
 /// A stream of a peer's messages, from any transport.
-pub(crate) trait Incoming:
+pub trait Incoming:
     Stream<Item = Result<v1::PeerMessage, Status>> + Unpin + Send + 'static
 {
 }
@@ -39,7 +39,7 @@ impl<S> Incoming for S where
 }
 
 /// One peer's session.
-pub struct Session {
+pub(super) struct Session {
     pub guard: Arc<SessionGuard>,
     /// The peer's properties and its location, as this gateway knows them.
     pub profile: PeerProfile,
@@ -56,7 +56,7 @@ pub struct Session {
 
 impl Session {
     /// Reads messages until the peer leaves, its stream ends, or the session is closed.
-    pub async fn run<S: Incoming>(mut self, mut incoming: S) {
+    pub(super) async fn run<S: Incoming>(mut self, mut incoming: S) {
         let _open = metrics::SessionGauge::new();
         let sender = self.sender.clone();
         let outcome = tokio::select! {

@@ -28,11 +28,13 @@ pub(super) enum Sender {
 /// The recent signals between all senders and receivers.
 pub struct SignalRates(DefaultKeyedRateLimiter<(Sender, PeerId)>);
 
-impl SignalRates {
-    pub fn new() -> Self {
+impl Default for SignalRates {
+    fn default() -> Self {
         Self(RateLimiter::keyed(Quota::per_second(BYTES_PER_SECOND).allow_burst(BURST_BYTES)))
     }
+}
 
+impl SignalRates {
     /// Counts a signal, and returns whether it may be delivered.
     pub(super) fn admit(&self, from: Sender, to: PeerId, signal: &v1::Signal) -> bool {
         let is_offer = matches!(signal.kind, Some(signal::Kind::OfferSdp(_)));

@@ -15,7 +15,7 @@ const SOON: Duration = Duration::from_millis(500);
 const LATER: Duration = Duration::from_secs(5);
 
 /// The error of a cluster operation. Its `From` implementation maps it to a status.
-pub struct ClusterError(pub(crate) ChangeError);
+pub struct ClusterError(pub ChangeError);
 
 impl From<ClusterError> for Status {
     fn from(ClusterError(error): ClusterError) -> Self {

@@ -12,8 +12,8 @@ use espalier_proto::v1;
 use espalier_proto::v1::event_service_client::EventServiceClient;
 use espalier_proto::v1::peer_message::Kind as FromPeer;
 use espalier_test_node::{
-    Authed, Bearer, TestNode, assert_invalid, assert_refused, create_request, no_origin, open,
-    origin, serve, until, within,
+    Authed, Bearer, assert_invalid, assert_refused, create_request, no_origin, open, origin, serve,
+    until, within,
 };
 use hmac::{Hmac, Mac as _};
 use serde_json::Value;

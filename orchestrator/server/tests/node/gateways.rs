@@ -3,7 +3,7 @@
 use espalier_proto::v1::peer_service_client::PeerServiceClient;
 use espalier_proto::v1::{self, node_message, peer_message, signal};
 use espalier_test_node::{
-    Bearer, FakePeer, change, create_request, hex, open, origin, until, within,
+    Bearer, FakePeer, create_request, hex, open, origin, set_public, until, within,
 };
 
 use crate::members::{ClusterDir, loopback};
@@ -79,7 +79,8 @@ async fn guests_at_a_gateway_fill_cells_and_go_when_the_channel_becomes_private(
     let gateway = cluster.start(&cluster.gateway(4));
     let request = create_request("news", &origin().await);
     until(|| async { voters[0].channels().create_channel(request.clone()).await.ok() }).await;
-    until(|| async { voters[1].channels().update_channel(change("news", true)).await.ok() }).await;
+    until(|| async { voters[1].channels().update_channel(set_public("news", true)).await.ok() })
+        .await;
     let mut guests = Vec::new();
     for id in 1..=28 {
         guests.push(
@@ -104,6 +105,7 @@ async fn guests_at_a_gateway_fill_cells_and_go_when_the_channel_becomes_private(
         answer.text().await.ok()?.contains(r#""origin_full":true"#).then_some(())
     })
     .await;
-    until(|| async { voters[2].channels().update_channel(change("news", false)).await.ok() }).await;
+    until(|| async { voters[2].channels().update_channel(set_public("news", false)).await.ok() })
+        .await;
     assert_eq!(guests.pop().unwrap().end().await.code(), tonic::Code::Unauthenticated);
 }

@@ -4,12 +4,12 @@ use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use espalier_orchestrator_api::{Node, StartError};
+use espalier_orchestrator_api::StartError;
 use espalier_orchestrator_node::config::{Limits, NodeConfig};
 use espalier_proto::v1;
 use espalier_test_node::{
-    Bearer, FakePeer, TestNode, create_request, hex, is_cdn, no_origin, open, origin, source_peer,
-    until, within,
+    Bearer, FakePeer, create_request, hex, is_cdn, no_origin, open, origin, source_peer, until,
+    within,
 };
 use tonic::transport::Channel;
 

@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use espalier_orchestrator_node::config::NodeConfig;
 use espalier_proto::v1;
 use espalier_proto::v1::cluster_service_client::ClusterServiceClient;
 use espalier_proto::v1::peer_message::Kind as FromPeer;

@@ -8,7 +8,6 @@ mod files;
 mod tests;
 
 use std::io;
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 

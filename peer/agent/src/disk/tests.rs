@@ -1,6 +1,7 @@
 //! Tests the files of the cache.
 
 use std::fs;
+use std::path::PathBuf;
 
 use espalier_media::{ObjectHasher, Statement, StatementKey, TrackIndex};
 

@@ -17,7 +17,9 @@ use crate::owner::cell::{CellHandle, HandleError};
 
 /// A cell at this node.
 pub struct LocalCell {
+    /// The cell's channel and number.
     pub id: CellId,
+    /// Tells this cell from earlier ones with the same id.
     pub incarnation: u64,
     /// Cancelled when the cell's viewers have to move to other cells.
     pub closing: CancellationToken,
@@ -41,6 +43,7 @@ impl LocalCell {
         &self.shard.gateway
     }
 
+    /// Returns the shard that stores the cell.
     pub fn shard(&self) -> ShardId {
         self.shard.owner.shard()
     }

@@ -30,10 +30,13 @@ const END_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A running channel: its cells and its signer at this node.
 pub struct Channel {
+    /// The channel's id.
     pub id: ChannelId,
+    /// What the cluster stores about it.
     pub record: watch::Sender<ChannelRecord>,
     /// The origin that the signer reads.
     pub(super) origin: watch::Sender<Origin>,
+    /// Its statements, whoever signs them.
     pub signer: SignerHandle,
     /// The media bytes that the signer has read here, since somebody last took them.
     pub signer_bytes: Arc<std::sync::atomic::AtomicU64>,
@@ -47,7 +50,9 @@ pub struct Channel {
     pub ended: CancellationToken,
     /// Whether it ends because it was deleted, and not because the node stops.
     pub(super) is_deleted: AtomicBool,
+    /// Its cells.
     pub cells: Cells,
+    /// The number of viewers with which a cell is full.
     pub cell_size: CellSize,
     pub(super) origin_capacity_bps: Option<u64>,
     pub(super) office_capacity_bps: Option<u64>,
@@ -55,7 +60,9 @@ pub struct Channel {
     pub origin_full: tokio::sync::Mutex<Option<(tokio::time::Instant, bool)>>,
     /// The shard of its settings and of its cell 0.
     pub(super) shard: Arc<LocalShard>,
+    /// Who owns which shard.
     pub ownership: Arc<dyn Ownership>,
+    /// What the cluster stores.
     pub registry: Arc<Registry>,
     pub(super) tasks: TaskTracker,
 }

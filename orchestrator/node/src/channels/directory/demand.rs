@@ -23,7 +23,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Counts the users of a channel's statements at this node.
 #[derive(Debug, Clone)]
-pub(crate) struct Demand(watch::Sender<Users>);
+pub struct Demand(watch::Sender<Users>);
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Users {

@@ -57,8 +57,10 @@ const CHANGED_AT_ONCE: usize = 256;
 const PROBES_PER_MINUTE: NonZeroU32 = NonZeroU32::new(16).expect("invariant: it is not 0");
 
 /// The owner's side and the gateway's side of one shard at this node.
-pub(crate) struct LocalShard {
+pub struct LocalShard {
+    /// Runs the shard's cells while this node leads it.
     pub owner: Arc<ShardOwner>,
+    /// Holds this node's sessions in the shard.
     pub gateway: Arc<ShardGateway>,
     /// The incarnations and etags of the shard's channels that this node has applied. The lock is
     /// held while the running channels are compared with the shard's state.
@@ -68,16 +70,23 @@ pub(crate) struct LocalShard {
 /// The checked request for a new channel.
 #[derive(Debug, Clone)]
 pub struct NewChannel {
+    /// The channel's id.
     pub id: ChannelId,
+    /// The URL of its playlist or MPD.
     pub origin_uri: String,
+    /// The URL of its own signer; `None` if the nodes sign.
     pub signer_uri: Option<String>,
+    /// The settings that its creator has chosen.
     pub policy: PolicyDraft,
+    /// The headers for requests to the origin.
     pub origin_headers: Vec<HeaderRecord>,
+    /// Its creator's labels.
     pub labels: BTreeMap<String, String>,
 }
 
 /// The channels of this node.
 pub struct Directory {
+    /// Takes signals to the gateways of other nodes.
     pub forwarder: Arc<SignalForwarder>,
     /// The streams of all channels, also of those that do not run. It notifies when less may be public.
     pub streams: watch::Sender<Streams>,
@@ -98,6 +107,7 @@ pub struct Directory {
 }
 
 impl Directory {
+    /// Creates a directory in which no channel runs yet.
     pub fn new(
         registry: Arc<Registry>,
         arbiters: Arbiters,
@@ -139,14 +149,17 @@ impl Directory {
         }
     }
 
+    /// Returns what the cluster stores.
     pub fn registry(&self) -> &Arc<Registry> {
         &self.registry
     }
 
+    /// Returns the configured limits.
     pub fn limits(&self) -> &Limits {
         &self.limits
     }
 
+    /// Returns who owns which shard.
     pub fn ownership(&self) -> &Arc<dyn Ownership> {
         &self.ownership
     }
@@ -167,6 +180,7 @@ impl Directory {
         self.shards.values().map(|local| &local.gateway)
     }
 
+    /// Returns a channel that runs on this node, without asking the cluster.
     pub fn find(&self, id: &str) -> Result<Arc<Channel>, ChannelError> {
         let channels = self.read();
         let known = id.parse().ok().and_then(|id: ChannelId| channels.get(&id));
@@ -269,10 +283,12 @@ impl Directory {
         Ok((page, ids.next().is_some()))
     }
 
+    /// Returns the channels that run on this node.
     pub fn all(&self) -> Vec<Arc<Channel>> {
         self.read().values().cloned().collect()
     }
 
+    /// Returns their number.
     pub fn count(&self) -> usize {
         self.read().len()
     }
@@ -477,11 +493,12 @@ impl SignerLookup for Directory {
 }
 
 /// Runs all steps in a task of their own, so that they finish even if the caller is cancelled.
-async fn run_to_completion<T: Send + 'static>(
+/// This is no `async fn`, whose future would contain the steps and make every caller's future large.
+fn run_to_completion<T: Send + 'static>(
     steps: impl Future<Output = Result<T, ChannelError>> + Send + 'static,
-) -> Result<T, ChannelError> {
-    let done = tokio::spawn(steps).await;
-    done.unwrap_or_else(|_broken_off| Err(RegistryError::Unknown.into()))
+) -> impl Future<Output = Result<T, ChannelError>> {
+    let task = tokio::spawn(steps);
+    async { task.await.unwrap_or_else(|_broken_off| Err(RegistryError::Unknown.into())) }
 }
 
 fn same_or_conflict(

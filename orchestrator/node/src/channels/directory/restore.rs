@@ -12,7 +12,7 @@ use crate::registry::{BackupChannel, RegistryError};
 
 /// The result of restoring channels at one node.
 #[derive(Default)]
-pub(crate) struct Restored {
+pub struct Restored {
     /// The number of channels that now exist in this node's shards.
     pub here: usize,
     /// The owners of the other channels' shards.

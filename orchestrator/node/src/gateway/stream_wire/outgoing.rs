@@ -91,6 +91,7 @@ fn report_out((peer, report): &(PeerId, core_::PeerReport)) -> wire::PeerReport 
     wire::PeerReport { peer: peer.0, report: Some(convert::report_out(report)) }
 }
 
+/// Translates an owner's message for the wire.
 pub fn to_gateway_out(message: ToGateway) -> wire::ToGateway {
     let result = |cell: core_::CellId, peer: PeerId, attachment, refusal: wire::Refusal| {
         to_gateway::Kind::AdmissionResult(wire::AdmissionResult {

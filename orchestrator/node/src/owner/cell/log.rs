@@ -34,7 +34,7 @@ pub(crate) struct GroupLog {
 }
 
 impl GroupLog {
-    pub fn new(group: ShardGroup, registry: Arc<Registry>) -> Self {
+    pub(crate) fn new(group: ShardGroup, registry: Arc<Registry>) -> Self {
         Self { group, registry }
     }
 }

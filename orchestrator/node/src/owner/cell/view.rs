@@ -29,7 +29,7 @@ pub struct AudienceHistory {
 
 /// The result of a check of all invariants.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct CheckReport {
+pub struct CheckReport {
     /// The violations. Empty: every invariant holds.
     pub findings: Vec<Finding>,
     /// The number of peers that were checked.
