@@ -1,4 +1,4 @@
-//! Runs the targets of `fuzz/` with libFuzzer, one after the other.
+//! Runs the targets of `testing/fuzz/` with libFuzzer, one after the other.
 
 use anyhow::{Result, ensure};
 
@@ -7,6 +7,8 @@ use crate::console::say;
 use crate::files::create;
 use crate::process::{execute, output};
 use crate::tools;
+
+const FUZZ_DIRECTORY: &str = "--fuzz-dir=testing/fuzz";
 
 /// How long each target runs in `cargo xtask test --all`.
 const BRIEF_SECONDS: u32 = 20;
@@ -34,18 +36,18 @@ pub(crate) fn check() -> Result<()> {
 /// When a target fails. libFuzzer prints the path of the input.
 pub(crate) fn run(args: &FuzzArgs) -> Result<()> {
     tools::set_up_only(&["cargo-fuzz", "g++"])?;
-    let listed = output(&mut cargo(["fuzz", "list"]))?;
+    let listed = output(&mut cargo(["fuzz", "list", FUZZ_DIRECTORY]))?;
     let all = || listed.lines().map(str::to_owned).collect();
     let targets = if args.targets.is_empty() { all() } else { args.targets.clone() };
     ensure!(!targets.is_empty(), "`cargo fuzz list` names no target");
-    let (sources, built) = (workspace().join("fuzz"), in_target("fuzz")?);
+    let (sources, built) = (workspace().join("testing/fuzz"), in_target("fuzz")?);
     for target in &targets {
         say(format!("fuzzing {target} for {} s", args.seconds));
         let corpus = built.join("corpus").join(target);
         create(&corpus)?;
         // The parsers have no unsafe code, and sanitizers need a nightly toolchain.
         execute(
-            cargo(["fuzz", "run", "--sanitizer=none", "--target-dir"])
+            cargo(["fuzz", "run", FUZZ_DIRECTORY, "--sanitizer=none", "--target-dir"])
                 .args([
                     built.as_path(),
                     target.as_ref(),

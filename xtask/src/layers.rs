@@ -30,8 +30,8 @@ const LAYERS: &[&[&str]] = &[
     &["cli", "orchestrator/server", "peer/agent"],
     &["peer/library"],
     // Tools for tests and benchmarks, which no product may use.
-    &["orchestrator/virtual-time", "peer/network", "testing/node"],
-    &["bench/planner", "e2e", "fuzz", "orchestrator/sim", "xtask"],
+    &["testing/virtual-time", "testing/audience-sim", "testing/node"],
+    &["testing/planner-sim", "testing/e2e", "testing/fuzz", "testing/cluster-sim", "xtask"],
 ];
 
 /// A crate of the workspace, and those that it uses, by their folders.

@@ -1,6 +1,6 @@
 //! The interface through which a node's tasks reach the other nodes.
 //!
-//! The node implements it with gRPC (`network/calls.rs`), and the simulator (`orchestrator/sim`)
+//! The node implements it with gRPC (`network/calls.rs`), and the simulator (`testing/cluster-sim`)
 //! with a simulated network. Everything that only uses this interface is the same code in both.
 
 use std::borrow::Borrow;

@@ -1,4 +1,4 @@
-//! MPDs that are short, but grow while they are read. `fuzz/` measures their memory.
+//! MPDs that are short, but grow while they are read. `testing/fuzz/` measures their memory.
 
 use super::support::{BY_NUMBER, LIVE, Signer, mpd, period, template};
 

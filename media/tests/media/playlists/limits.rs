@@ -1,4 +1,4 @@
-//! Tests playlists that are short, but grow while they are parsed. `fuzz/` measures their memory.
+//! Tests playlists that are short, but grow while they are parsed. `testing/fuzz/` measures their memory.
 
 use espalier_media::hls::{self, PlaylistError, Variables};
 use espalier_media::limits::{MAX_PLAYLIST_LINES, MAX_SEGMENTS, MAX_TRACKS};

@@ -8,7 +8,7 @@
 //!
 //! The crate's defaults are not suitable here. They do not limit how much is sent, the socket
 //! buffers overflow in bursts, and a peer connection takes a second to open. The comments at each
-//! setting explain why it differs. The benchmark in `e2e/benches/datapath` checks the settings.
+//! setting explain why it differs. The benchmark in `testing/e2e/benches/datapath` checks the settings.
 //!
 //! Invariants:
 //! - Frames arrive whole, in order and without gaps, after `Open` and before `Closed`.

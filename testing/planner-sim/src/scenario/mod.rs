@@ -2,7 +2,7 @@
 //! file.
 //!
 //! Each distribution in the file states its source. The built-in scenarios are files too, in
-//! `bench/planner/scenarios/`.
+//! `testing/planner-sim/scenarios/`.
 
 mod load;
 

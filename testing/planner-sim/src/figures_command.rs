@@ -38,7 +38,7 @@ pub(crate) struct FiguresArguments {
     #[arg(long, value_name = "SCENARIO")]
     only: Vec<String>,
     /// The file with the stored results
-    #[arg(long, default_value = "bench/planner/results.toml")]
+    #[arg(long, default_value = "testing/planner-sim/results.toml")]
     results: PathBuf,
     /// Accept the new results, and write them to the file
     #[arg(long)]

@@ -63,7 +63,7 @@ impl PlannerRun {
             overhead_permille: Some(channel.overhead_permille),
             max_children: Some(u32::from(channel.stripes) * children),
             stripes: Some(u32::from(channel.stripes)),
-            // Peers do not report here. The audiences of `peer/network` test the learning.
+            // Peers do not report here. The audiences of `testing/audience-sim` test the learning.
             learn_upload: Some(false),
             ..PolicyDraft::default()
         })

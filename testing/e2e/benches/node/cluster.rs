@@ -16,7 +16,8 @@ use espalier_proto::v1::channel_service_client::ChannelServiceClient;
 use tempfile::TempDir;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
 
-const TEST_KEYS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../orchestrator/server/tests/keys");
+const TEST_KEYS: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../../orchestrator/server/tests/keys");
 /// All load comes from one address, so the usual limits would refuse it.
 const LIMITS: &str = "calls_per_second_per_address = 100000\nmax_concurrent_calls = 60000\n\
                       messages_per_second_per_session = 10000\n";

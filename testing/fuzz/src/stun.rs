@@ -1,6 +1,6 @@
 //! The input is a datagram.
 
-#[path = "../../orchestrator/api/src/node/stun/answer.rs"]
+#[path = "../../../orchestrator/api/src/node/stun/answer.rs"]
 mod answer;
 
 use std::net::{Ipv6Addr, SocketAddr};

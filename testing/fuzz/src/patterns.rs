@@ -1,9 +1,9 @@
 //! The input has three lines: a pattern of `[on_demand]`, the name of a stream, and a URL.
 
-#[path = "../../orchestrator/node/src/config/on_demand.rs"]
+#[path = "../../../orchestrator/node/src/config/on_demand.rs"]
 #[expect(dead_code, unreachable_pub, reason = "its own crate reads the section")]
 mod on_demand;
-#[path = "../../orchestrator/node/src/config/reader.rs"]
+#[path = "../../../orchestrator/node/src/config/reader.rs"]
 #[expect(dead_code, unreachable_pub, reason = "only the module above needs it")]
 mod reader;
 

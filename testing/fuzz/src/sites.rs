@@ -1,6 +1,6 @@
 //! The input is a file for `espalier sites import`.
 
-#[path = "../../cli/src/sites/file.rs"]
+#[path = "../../../cli/src/sites/file.rs"]
 mod file;
 
 use espalier_proto::convert::check_site_name;
