@@ -103,11 +103,13 @@ impl Stage {
     pub(crate) fn expect_same_edges(&self, cli: &Cli) -> Result<()> {
         let tree = wait_until("the tree is shown", TIMEOUT, || Ok(Some(cli.tree(CHANNEL)?)))?;
         let now = edges(&tree);
+        let reason = |(_, child, _): &Edge| cli.text(&["channel", "tree", CHANNEL, "--why", child]);
         ensure!(
             now == self.edges,
-            "edges changed:\ngone {:?}\nnew {:?}",
+            "edges changed:\ngone {:?}\nnew {:?}\n{}",
             self.edges.difference(&now).collect::<Vec<_>>(),
-            now.difference(&self.edges).collect::<Vec<_>>()
+            now.difference(&self.edges).collect::<Vec<_>>(),
+            now.difference(&self.edges).map(reason).collect::<Result<String>>()?
         );
         Ok(())
     }
