@@ -5,7 +5,7 @@
 //! that have none, and changes no other:
 //!
 //! ```text
-//! ESPALIER_GENERATE=write cargo test -p espalier-orchestrator-core golden
+//! ESPALIER_GENERATE=write cargo test -p espalier-orchestrator-state golden
 //! ```
 
 use core::time::Duration;

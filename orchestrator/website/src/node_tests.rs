@@ -9,9 +9,11 @@ use espalier_orchestrator_api::Install;
 use espalier_orchestrator_node::config::{NodeConfig, WebServerConfig};
 use espalier_proto::v1;
 use espalier_proto::v1::cluster_service_client::ClusterServiceClient;
-use espalier_test_node::{Bearer, FakePeer, TIMEOUT, TestNode, nowhere, open, serve, until};
+use espalier_test_node::{
+    Bearer, FakePeer, Page, TIMEOUT, TestNode, nowhere, open, serve, until, within,
+};
 use espalier_website::{Folder, Stream, Website};
-use reqwest::{Method, RequestBuilder};
+use reqwest::{Method, RequestBuilder, StatusCode};
 use serde_json::{Value, json};
 use tonic::Code;
 
@@ -326,6 +328,22 @@ async fn pages_have_a_limit_and_the_status_names_it() {
     {
         assert!(std::time::Instant::now() < deadline, "the status does not name the limit");
         tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    }
+    node.node.shutdown().await;
+}
+
+#[tokio::test]
+async fn pages_are_served_beside_the_api() {
+    let node = node_with(NodeConfig::dev(), None).await;
+    let page = Page::of(&node, "");
+    for path in ["/", "/watch/news"] {
+        let url = format!("{}{path}", page.endpoint);
+        let answer = within(page.http.get(url).send()).await.unwrap();
+        let policy = answer.headers()["content-security-policy"].to_str();
+        assert!(policy.unwrap().contains("default-src 'none'"), "{path}");
+        assert_eq!(answer.status(), StatusCode::OK, "{path}");
+        let text = answer.text().await.unwrap();
+        assert!(text.contains("<!doctype html>"), "{path}: {text}");
     }
     node.node.shutdown().await;
 }

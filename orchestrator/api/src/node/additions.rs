@@ -74,6 +74,7 @@ pub struct Additions {
     /// gRPC services for other nodes, including those to which they forward calls.
     pub node_services: RoutesBuilder,
     /// HTTP routes that the allowed web origins may call. They count towards the limit on calls.
+    /// Their handlers check tokens themselves, with [`NodeParts::access`].
     pub viewer_routes: Vec<Router>,
     /// HTTP routes for the node's own pages. They count towards the limit on pages' files.
     pub page_routes: Vec<Router>,

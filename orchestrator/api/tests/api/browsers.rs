@@ -166,22 +166,6 @@ async fn a_cluster_is_watched_without_asking_twice() {
 }
 
 #[tokio::test]
-async fn pages_are_served_beside_the_api() {
-    let node = TestNode::dev().await;
-    let page = Page::of(&node, "");
-    for path in ["/", "/watch/news"] {
-        let url = format!("{}{path}", page.endpoint);
-        let answer = within(page.http.get(url).send()).await.unwrap();
-        let policy = answer.headers()["content-security-policy"].to_str();
-        assert!(policy.unwrap().contains("default-src 'none'"), "{path}");
-        assert_eq!(answer.status(), StatusCode::OK, "{path}");
-        let text = answer.text().await.unwrap();
-        assert!(text.contains("<!doctype html>"), "{path}: {text}");
-    }
-    node.node.shutdown().await;
-}
-
-#[tokio::test]
 async fn a_page_and_a_native_peer_are_peers_of_one_tree() {
     let node = TestNode::dev().await;
     node.create("news", &origin().await).await;

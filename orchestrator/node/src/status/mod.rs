@@ -1,4 +1,4 @@
-//! Maps errors to gRPC statuses with `google.rpc` details. No other module does this.
+//! Maps the node's errors to gRPC statuses with `google.rpc` details. The API and the features map their own.
 //!
 //! Invariant: a status describes what the caller did wrong or can do next. It reveals no internal
 //! details; this module logs internal errors, once each.
