@@ -4,7 +4,7 @@ import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
-import { enter } from "../../web/e2e/namespaces.mjs";
+import { enter } from "../../testing/browser/namespaces.mjs";
 import { HUB, makeHub } from "./lib/home.mjs";
 import { WrongOption, checkPrograms, optionsFrom } from "./lib/options.mjs";
 import { Origin } from "./lib/origin.mjs";

@@ -28,7 +28,7 @@ pub(crate) enum Action {
     OnX86(fn() -> Result<()>),
     /// Runs npm with these arguments in a directory.
     Npm(&'static str, &'static [&'static str]),
-    /// Plays these scenes of `web/e2e` in browsers.
+    /// Plays these scenes of `testing/browser` in browsers.
     Scenes(&'static [&'static str]),
 }
 

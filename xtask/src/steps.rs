@@ -272,7 +272,7 @@ mod tests {
     /// The scenes named `figures-…` are benchmarks.
     #[test]
     fn each_scene_is_played_by_one_check() {
-        let files = list(&workspace().join("web/e2e/scenes")).unwrap();
+        let files = list(&workspace().join("testing/browser/scenes")).unwrap();
         let names = files.iter().map(|file| file.trim_end_matches(".mjs"));
         let mut scenes: Vec<&str> = names.filter(|name| !name.starts_with("figures-")).collect();
         let played_by = |step: &Step| if let Scenes(names) = step.action { names } else { &[] };

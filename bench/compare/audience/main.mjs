@@ -1,6 +1,6 @@
 // Lets native viewers watch on real lines, with Espalier and with the CDN alone. See ../README.md.
 import { parseArgs } from "node:util";
-import { enter } from "../../../web/e2e/namespaces.mjs";
+import { enter } from "../../../testing/browser/namespaces.mjs";
 import { makeHub } from "../lib/home.mjs";
 import { cell } from "../lib/table.mjs";
 import { figuresOf } from "./figures.mjs";

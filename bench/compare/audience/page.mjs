@@ -2,8 +2,8 @@
 // whose input and output it shares.
 import { once } from "node:events";
 import { readFile } from "node:fs/promises";
-import { begin, serve } from "../../../web/e2e/http.mjs";
-import { Stage } from "../../../web/e2e/stage.mjs";
+import { begin, serve } from "../../../testing/browser/http.mjs";
+import { Stage } from "../../../testing/browser/stage.mjs";
 
 const WEB = new URL("../../../web/", import.meta.url);
 const [source, ...words] = process.argv.slice(2);

@@ -6,7 +6,7 @@ import { once } from "node:events";
 import { get } from "node:http";
 import { buffer } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Program } from "../../../web/e2e/processes.mjs";
+import { Program } from "../../../testing/browser/processes.mjs";
 import { SEGMENT_MS, segment } from "./stream.mjs";
 
 /** Times are Unix times in ms. `segments` have the time of their arrival, and their length. */

@@ -1,6 +1,6 @@
 // A router with a NAT and a firewall, and the devices behind it.
-import { Namespace, limit, run } from "../../../web/e2e/namespaces.mjs";
-import { Program } from "../../../web/e2e/processes.mjs";
+import { Namespace, limit, run } from "../../../testing/browser/namespaces.mjs";
+import { Program } from "../../../testing/browser/processes.mjs";
 import { Home } from "../lib/home.mjs";
 
 export class Router extends Home {

@@ -1,8 +1,8 @@
 // A live stream, and the CDN that serves it. Unless browsers watch, it needs no video.
 import { Buffer } from "node:buffer";
 import { readFileSync } from "node:fs";
-import { run } from "../../../web/e2e/namespaces.mjs";
-import { begin, serve } from "../../../web/e2e/http.mjs";
+import { run } from "../../../testing/browser/namespaces.mjs";
+import { begin, serve } from "../../../testing/browser/http.mjs";
 
 export const SEGMENT_MS = 2_000;
 const LISTED = 10;

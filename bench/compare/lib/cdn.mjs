@@ -7,7 +7,7 @@
 import { readFile } from "node:fs/promises";
 import { join, normalize } from "node:path";
 import { parseArgs } from "node:util";
-import { begin, serve } from "../../../web/e2e/http.mjs";
+import { begin, serve } from "../../../testing/browser/http.mjs";
 
 /**
  * Bytes per write. Bodies are sent in pieces, so that an interrupted transfer is

@@ -3,8 +3,8 @@
 // is left behind after a failure.
 import { readFile, writeFile } from "node:fs/promises";
 import { fileURLToPath } from "node:url";
-import { Namespace, limit, run } from "../../../web/e2e/namespaces.mjs";
-import { Program, until } from "../../../web/e2e/processes.mjs";
+import { Namespace, limit, run } from "../../../testing/browser/namespaces.mjs";
+import { Program, until } from "../../../testing/browser/processes.mjs";
 
 /**
  * The address of the servers for all homes. It is from the range for benchmarks (RFC 2544) and

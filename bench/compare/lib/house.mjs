@@ -1,6 +1,6 @@
 // Measures what others in a house notice while a viewer there serves the stream.
 import { createServer } from "node:net";
-import { Program } from "../../../web/e2e/processes.mjs";
+import { Program } from "../../../testing/browser/processes.mjs";
 import { quantile } from "./figures.mjs";
 import { HUB } from "./home.mjs";
 import { SEGMENT_SECONDS } from "./origin.mjs";

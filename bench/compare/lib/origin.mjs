@@ -3,7 +3,7 @@ import { createHash } from "node:crypto";
 import { mkdir, readFile, readdir, rm, stat } from "node:fs/promises";
 import { fileURLToPath } from "node:url";
 import { basename, join } from "node:path";
-import { Program, until } from "../../../web/e2e/processes.mjs";
+import { Program, until } from "../../../testing/browser/processes.mjs";
 
 export const PROGRAMS =
   process.env.ESPALIER_BIN_DIR ??

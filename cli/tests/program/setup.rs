@@ -1,4 +1,4 @@
-//! Tests `espalier setup --files`. The scene `setup` in `web/e2e` has the real services.
+//! Tests `espalier setup --files`. The scene `setup` in `testing/browser` has the real services.
 
 use std::fs;
 use std::io::Write as _;

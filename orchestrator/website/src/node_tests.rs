@@ -1,4 +1,4 @@
-//! A streamer's website: its pages, passwords and management. The scene `setup` in `web/e2e` has the real
+//! A streamer's website: its pages, passwords and management. The scene `setup` in `testing/browser` has the real
 //! services.
 
 use std::path::PathBuf;

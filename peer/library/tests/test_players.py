@@ -59,7 +59,7 @@ class Players(Stage):
             self.addCleanup(os.killpg, self.start(name, "setsid", *command, source, self.endpoint, "news", self.token, *options).pid, 15)
             self.assertRegex(until(name, lambda: re.search("(?s).*(tree|Joined|Exception|Error).*", self.log(name)))[0], "in the tree|Joined")
         page = f"http://127.0.0.1:7300/watch/news#token={self.token}"
-        self.start("browser", "node", ROOT / "web/e2e/watch.mjs", page)
+        self.start("browser", "node", ROOT / "testing/browser/watch.mjs", page)
         apps = self.copies()
         print(f"copies from the origin: {apps:.2f} for three apps and a browser, {native:.2f} for four native peers")
         self.assertLess(apps, native + 0.2)

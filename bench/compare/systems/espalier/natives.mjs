@@ -1,6 +1,6 @@
 // Native viewers. They have no player, but share like the others.
 import { join } from "node:path";
-import { Program } from "../../../../web/e2e/processes.mjs";
+import { Program } from "../../../../testing/browser/processes.mjs";
 import { Home } from "../../lib/home.mjs";
 import { PROGRAMS } from "../../lib/origin.mjs";
 

@@ -1,8 +1,8 @@
 // Espalier: a node with its signer, and the packages for browsers. The signer reads the stream
 // once. The CDN recognizes it by its name and does not count it as audience.
 import { join } from "node:path";
-import { Orchestrator } from "../../../../web/e2e/orchestrator.mjs";
-import { Program } from "../../../../web/e2e/processes.mjs";
+import { Orchestrator } from "../../../../testing/browser/orchestrator.mjs";
+import { Program } from "../../../../testing/browser/processes.mjs";
 import { PROGRAMS } from "../../lib/origin.mjs";
 import { Relay } from "../../lib/relay.mjs";
 import { Natives } from "./natives.mjs";

@@ -1,6 +1,6 @@
 // p2p-media-loader with a WebTorrent tracker.
 import { fileURLToPath } from "node:url";
-import { Program, freePorts } from "../../../../web/e2e/processes.mjs";
+import { Program, freePorts } from "../../../../testing/browser/processes.mjs";
 import { Relay } from "../../lib/relay.mjs";
 
 const TRACKER = fileURLToPath(new URL("tracker.mjs", import.meta.url));

@@ -1,5 +1,5 @@
 //! What the node answers to the web server in front of the operator's streams. The scene `setup` in
-//! `web/e2e` has the real Caddy.
+//! `testing/browser` has the real Caddy.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};

@@ -2,7 +2,7 @@
 // play from the CDN alone until the viewer agrees to share.
 import { PROGRAMS, Program, until } from "../processes.mjs";
 
-const SERVER = new URL("../../hls/example/serve.mjs", import.meta.url).pathname;
+const SERVER = new URL("../../../web/hls/example/serve.mjs", import.meta.url).pathname;
 
 export default async function example(stage, say) {
   const native = await stage.native();

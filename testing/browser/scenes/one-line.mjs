@@ -4,7 +4,7 @@ import { existsSync, readdirSync } from "node:fs";
 import { anyPlayer, fedByPeers } from "../any_player.mjs";
 import { flawless } from "../players.mjs";
 
-const RELEASED = new URL("../../released/", import.meta.url);
+const RELEASED = new URL("../../../web/released/", import.meta.url);
 const hasWorker = (release) => existsSync(new URL(`${release}/espalier-worker.js`, RELEASED));
 
 export default async function oneLine(stage, say) {

@@ -6,6 +6,7 @@ import { encoder, nginxRtmp } from "../media_servers.mjs";
 import { until } from "../processes.mjs";
 import { guest, says, share, shows, text } from "../watching.mjs";
 
+const PICTURE = new URL("../../../target/pictures/dashboard/streams.png", import.meta.url).pathname;
 const SETUP = `espalier setup ${NAME} --acme ${ACME}`;
 const ADMIN = "ESPALIER_TOKEN=$(cat /var/lib/espalier/admin.token) espalier";
 const FILES = "find /etc/espalier /etc/caddy /etc/systemd -type f | sort | xargs sha256sum";
@@ -119,7 +120,7 @@ async function secondStream(stage, machine, send, tabs) {
   const card = dashboard.locator(".stream").nth(1);
   const figures = /On the air.*Viewers\s+2\s.*sharing\s+2\s.*bit\/s.*interval\s+2 s/s;
   await until("the figures", async () => figures.test(await card.innerText()));
-  await dashboard.screenshot({ path: "../target/pictures/dashboard/streams.png", fullPage: true });
+  await dashboard.screenshot({ path: PICTURE, fullPage: true });
   await card.getByText("Set password").click();
   await dashboard.getByLabel("New password").fill("another");
   await dashboard.keyboard.press("Enter");

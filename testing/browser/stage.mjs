@@ -3,13 +3,15 @@ import { createHash } from "node:crypto";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
-import { chromium } from "playwright-core";
 import { Firefox } from "./firefox.mjs";
 import { HideableTab } from "./hideable.mjs";
 import { HUB, Line } from "./network.mjs";
 import { Orchestrator, stun } from "./orchestrator.mjs";
 import { Origin } from "./origin.mjs";
+import { loadPackage } from "./packages.mjs";
 import { DEADLINE, PROGRAMS, Program } from "./processes.mjs";
+
+const { chromium } = loadPackage("playwright-core");
 
 /**
  * Flags by which Playwright makes hidden tabs run like visible ones. They are removed here, so that
@@ -160,7 +162,7 @@ export class Stage {
       ...options,
     });
     for (const endpoint of endpoints) query.append("endpoint", endpoint);
-    return `${this.origin.uri}/e2e/pages/${page}.html?${query}`;
+    return `${this.origin.uri}/pages/${page}.html?${query}`;
   }
 
   /** Opens a viewer in a browser context of its own, like another user's browser. */

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { accessible, choose, says, shows, tell } from "../watching.mjs";
 
+const HOME_PAGE = new URL("../../../web/player/dist/home.html", import.meta.url);
 const PICTURES = new URL("../../../target/pictures/player/", import.meta.url).pathname;
 const VIEWS = {
   laptop: { viewport: { width: 1280, height: 720 } },
@@ -114,7 +115,7 @@ async function home(view) {
     (image) =>
       `<li><a href="/watch/states" data-channel="states">${image}<h2>${ABOUT.title}</h2><p>${ABOUT.description}</p></a></li>`,
   );
-  const page = await readFile(new URL("../../player/dist/home.html", import.meta.url), "utf8");
+  const page = await readFile(HOME_PAGE, "utf8");
   const body = page.replace(
     "<!--streams-->",
     `<h1>live.example.org</h1><ul class="streams">${items.join("")}</ul>`,

@@ -1,8 +1,10 @@
 // Runs Firefox, with tabs that scenes can use like those of Chromium.
 import { existsSync } from "node:fs";
-import puppeteer from "puppeteer-core";
 import { HUB } from "./network.mjs";
+import { loadPackage } from "./packages.mjs";
 import { DEADLINE } from "./processes.mjs";
+
+const puppeteer = loadPackage("puppeteer-core");
 
 const PROGRAM = process.env.FIREFOX ?? "/usr/bin/firefox-esr";
 

@@ -1,7 +1,9 @@
 // Opens the node's player page as a guest, and looks at it.
 import assert from "node:assert/strict";
-import axe from "axe-core";
+import { loadPackage } from "./packages.mjs";
 import { until } from "./processes.mjs";
+
+const axe = loadPackage("axe-core");
 
 export const text = (tab, id) => tab.locator(`#${id}`).textContent();
 

@@ -1,6 +1,6 @@
-// Plays scenes in real browsers with a real node. `node e2e/run.mjs page low` plays the scenes whose
-// names begin with these words; after `--exactly`, the words are whole names. xtask/src/steps.rs says
-// which check plays which scene.
+// Plays scenes in real browsers with a real node. `node testing/browser/run.mjs page low` plays the
+// scenes whose names begin with these words; after `--exactly`, the words are whole names.
+// xtask/src/steps.rs says which check plays which scene.
 import { readdir } from "node:fs/promises";
 import { enter } from "./namespaces.mjs";
 import { makeHub } from "./network.mjs";

@@ -1,5 +1,7 @@
 // Opens the player page at the given address and agrees to share. The library's tests use it.
-import { chromium } from "playwright-core";
+import { loadPackage } from "./packages.mjs";
+
+const { chromium } = loadPackage("playwright-core");
 
 const browser = await chromium.launch({
   executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium",

@@ -4,18 +4,23 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { begin, serve } from "./http.mjs";
+import { WEB } from "./packages.mjs";
 import { Program, until } from "./processes.mjs";
 
-const WEB = new URL("..", import.meta.url).pathname;
+const PAGES = new URL("pages/", import.meta.url).pathname;
 
 /** A service worker serves only the pages in its own folder and below. */
 const AT_ROOT = {
-  "/espalier-worker.js": "client/dist/scripts/espalier-worker.js",
-  "/site-worker.js": "e2e/pages/site-worker.js",
+  "/espalier-worker.js": join(WEB, "client/dist/scripts/espalier-worker.js"),
+  "/site-worker.js": join(PAGES, "site-worker.js"),
 };
 
-const fileAt = (path) =>
-  AT_ROOT[path] ?? path.replace(/^\/worker-of-([\d.]+)\.js$/, "released/$1/espalier-worker.js");
+/** Returns the file for a URL's path: a page of the scenes, or a file of `web`. */
+function fileAt(path) {
+  if (path in AT_ROOT) return AT_ROOT[path];
+  if (path.startsWith("/pages/")) return join(PAGES, path.slice("/pages/".length));
+  return join(WEB, path.replace(/^\/worker-of-([\d.]+)\.js$/, "released/$1/espalier-worker.js"));
+}
 
 const PICTURE = "-re -f lavfi -i testsrc2=size=320x180:rate=15 -re -f lavfi -i sine";
 const AUDIO = "-c:a aac -b:a 64k";
@@ -139,7 +144,7 @@ export class Origin {
       this.troubled.set(channel, this.troubled.get(channel) + 1);
       return response.writeHead(503).end();
     }
-    const path = live ? join(this.directory, file) : join(WEB, fileAt(pathname));
+    const path = live ? join(this.directory, file) : fileAt(pathname);
     if (
       this.locked.has(channel) &&
       !request.headers["x-session"] &&
