@@ -12,6 +12,8 @@
 mod claims;
 mod cluster_key;
 mod issuer;
+#[cfg(test)]
+mod tests;
 mod verifier;
 
 pub use claims::{AUDIENCE, Claims, thumbprint_is_valid};

@@ -1,24 +1,17 @@
 //! Compares generated streams at the origin with the same streams through a peer. Tags, dates,
 //! keys, init sections, sequence numbers and bytes must be the same.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-#[path = "../support/mod.rs"]
-mod support;
-
 mod stream;
 mod view;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::stream::{Stream, serve};
+use self::stream::{Stream, serve};
+use self::view::{read, read_master};
 use crate::support::peer::Peer;
 use crate::support::{Node, Origin, wait_for};
-use crate::view::{read, read_master};
 
-/// Needed by the origin in `support`, which this test does not start.
-pub(crate) const SEGMENT_CHUNKS: usize = 1;
 /// How many streams are played. Each has different features.
 const STREAMS: u64 = 24;
 /// How many are played at the same time. With more, a slow machine falls behind the origins.

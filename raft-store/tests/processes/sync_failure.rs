@@ -2,14 +2,17 @@
 //!
 //! The test program replaces `fdatasync` with a function that can be made to fail.
 
-mod common;
-
 use std::io;
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use common::{append, append_later, entry, options, vote};
 use espalier_raft_store::{Health, OpenError, Store, StoreError};
+use libtest_mimic::Trial;
 use openraft::storage::RaftLogStorage;
+
+use crate::common::{append, append_later, entry, options, vote};
+
+pub(crate) const CHILD: &str = "--fail-to-sync";
 
 static REFUSE: AtomicBool = AtomicBool::new(false);
 
@@ -26,9 +29,15 @@ extern "C" fn fdatasync(file: libc::c_int) -> libc::c_int {
     }
 }
 
-// This is a single test because the switch affects the whole process.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_failed_sync_ends_the_store_and_acknowledges_nothing() {
+/// The test runs in a child process, because the switch affects a whole process.
+pub(crate) fn trials() -> Vec<Trial> {
+    vec![Trial::test("a_failed_sync_ends_the_store_and_acknowledges_nothing", || {
+        let status = Command::new(std::env::current_exe()?).arg(CHILD).status()?;
+        if status.success() { Ok(()) } else { Err(format!("the child failed: {status}").into()) }
+    })]
+}
+
+pub(crate) async fn fail_to_sync() {
     let dir = tempfile::tempdir().expect("a directory");
     let store = Store::open(dir.path(), &options()).expect("opened");
     let mut log = store.group(1).await.expect("a group");

@@ -1,24 +1,21 @@
 //! Issues and verifies tokens with every type of key, and checks every reason for refusal.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use core::time::Duration;
 use std::time::SystemTime;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use espalier_token::{
-    Claims, IssuerKey, KeyError, VerifierKey, VerifyError, issue, verify, verify_late,
-};
+
+use crate::{Claims, IssuerKey, KeyError, VerifierKey, VerifyError, issue, verify, verify_late};
 
 // These keys are only used in this test.
-const ED_PRIVATE: &str = include_str!("keys/ed25519.pem");
-const ED_PUBLIC: &str = include_str!("keys/ed25519.pub.pem");
-const OTHER_PUBLIC: &str = include_str!("keys/other.pub.pem");
-const EC_PRIVATE: &str = include_str!("keys/p256.pem");
-const EC_PUBLIC: &str = include_str!("keys/p256.pub.pem");
-const P384_PRIVATE: &str = include_str!("keys/p384.pem");
-const P384_PUBLIC: &str = include_str!("keys/p384.pub.pem");
+const ED_PRIVATE: &str = include_str!("../tests/keys/ed25519.pem");
+const ED_PUBLIC: &str = include_str!("../tests/keys/ed25519.pub.pem");
+const OTHER_PUBLIC: &str = include_str!("../tests/keys/other.pub.pem");
+const EC_PRIVATE: &str = include_str!("../tests/keys/p256.pem");
+const EC_PUBLIC: &str = include_str!("../tests/keys/p256.pub.pem");
+const P384_PRIVATE: &str = include_str!("../tests/keys/p384.pem");
+const P384_PUBLIC: &str = include_str!("../tests/keys/p384.pub.pem");
 const SECRET: &[u8] = b"0123456789abcdef0123456789abcdef";
 
 fn claims(ttl: Duration) -> Claims {

@@ -1,8 +1,6 @@
 //! The environment for tests of whole agents: an origin, and a node that assigns what the test
 //! tells it to.
 
-#![allow(dead_code, reason = "each test file uses a part of it")]
-
 pub(crate) mod peer;
 
 use std::collections::{BTreeSet, HashMap};
@@ -32,8 +30,6 @@ pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 /// How often the origin adds a segment.
 pub(crate) const RHYTHM: Duration = Duration::from_millis(500);
 pub(crate) const CHUNK: usize = 61_440;
-/// Some whole chunks and a shorter one.
-pub(crate) const SEGMENT_LENGTH: usize = CHUNK * crate::SEGMENT_CHUNKS + 1_234;
 
 /// Calls `look` until it returns something. Panics after [`DEADLINE`].
 pub(crate) async fn wait_for<T, F: Future<Output = Option<T>>>(
@@ -50,28 +46,6 @@ pub(crate) async fn wait_for<T, F: Future<Output = Option<T>>>(
     }
 }
 
-/// Returns the bytes of a segment of the origin.
-pub(crate) fn segment(sequence: u64) -> Vec<u8> {
-    (0..SEGMENT_LENGTH as u64).map(|i| (i * 7 + sequence * 13).to_le_bytes()[0]).collect()
-}
-
-/// Returns a segment in the folder `north`. Three in four differ from the channel's.
-pub(crate) fn regional(sequence: u64) -> Vec<u8> {
-    let mut bytes = segment(sequence);
-    match sequence % 4 {
-        1 => bytes[600] ^= 1,
-        2 => bytes[SEGMENT_LENGTH - 1] ^= 1,
-        3 => bytes.push(0),
-        _ => {}
-    }
-    bytes
-}
-
-/// Returns the hash of a segment of the origin, in the format of `/stats`.
-pub(crate) fn segment_hash(sequence: u64) -> String {
-    Sha256::digest(segment(sequence)).iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// The path of a request, and the first and last byte of its range if it has one.
 type Asked = (String, Option<(usize, usize)>);
 
@@ -79,6 +53,8 @@ type Asked = (String, Option<(usize, usize)>);
 #[derive(Clone)]
 pub(crate) struct Origin {
     started: tokio::time::Instant,
+    /// How many whole chunks each segment has. A shorter one follows them.
+    chunks: usize,
     /// When the packager was restarted. It then counts from 0 again.
     restarted: Arc<Mutex<Option<tokio::time::Instant>>>,
     asked: Arc<Mutex<HashMap<String, Vec<Asked>>>>,
@@ -89,15 +65,14 @@ pub(crate) struct Origin {
 
 impl Origin {
     pub(crate) async fn start() -> Self {
+        Self::with_chunks(2).await
+    }
+
+    /// Starts an origin whose segments have this many whole chunks.
+    pub(crate) async fn with_chunks(chunks: usize) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let uri = format!("http://{}/live.m3u8", listener.local_addr().unwrap());
-        let origin = Self {
-            started: tokio::time::Instant::now(),
-            restarted: Arc::default(),
-            asked: Arc::default(),
-            hides_playlists: Arc::default(),
-            uri,
-        };
+        let origin = Self { chunks, ..Self::elsewhere(uri) };
         let router = Router::new().fallback(Self::answer).with_state(origin.clone());
         tokio::spawn(async move { axum::serve(listener, router).await });
         origin
@@ -107,10 +82,44 @@ impl Origin {
     pub(crate) fn elsewhere(uri: String) -> Self {
         Self {
             started: tokio::time::Instant::now(),
+            chunks: 0,
             restarted: Arc::default(),
             asked: Arc::default(),
             hides_playlists: Arc::default(),
             uri,
+        }
+    }
+
+    fn segment_length(&self) -> usize {
+        CHUNK * self.chunks + 1_234
+    }
+
+    /// Returns the bytes of a segment.
+    pub(crate) fn segment(&self, sequence: u64) -> Vec<u8> {
+        let positions = 0..self.segment_length() as u64;
+        positions.map(|position| (position * 7 + sequence * 13).to_le_bytes()[0]).collect()
+    }
+
+    /// Returns a segment in the folder `north`. Three in four differ from the channel's.
+    pub(crate) fn regional(&self, sequence: u64) -> Vec<u8> {
+        let mut bytes = self.segment(sequence);
+        match sequence % 4 {
+            1 => bytes[600] ^= 1,
+            2 => bytes[self.segment_length() - 1] ^= 1,
+            3 => bytes.push(0),
+            _ => {}
+        }
+        bytes
+    }
+
+    /// Checks that every completed object in a peer's `/stats` has the hash of this origin's segment.
+    pub(crate) fn expect_own_objects(&self, stats: &serde_json::Value) {
+        let objects = stats["objects"].as_array().unwrap();
+        assert!(!objects.is_empty());
+        for object in objects {
+            let hash = Sha256::digest(self.segment(object["sequence"].as_u64().unwrap()));
+            let hash: String = hash.iter().map(|byte| format!("{byte:02x}")).collect();
+            assert_eq!(object["sha256"], hash, "{object}");
         }
     }
 
@@ -125,7 +134,8 @@ impl Origin {
         let asked =
             self.asked_by(peer).into_iter().filter(|(path, _)| sequence_in(path) > Some(behind));
         let chunks = |(first, last): (usize, usize)| first / CHUNK..=last / CHUNK;
-        asked.flat_map(|(_, range)| chunks(range.unwrap_or((0, SEGMENT_LENGTH - 1)))).collect()
+        let whole = (0, self.segment_length() - 1);
+        asked.flat_map(|(_, range)| chunks(range.unwrap_or(whole))).collect()
     }
 
     fn asked_by(&self, peer: &str) -> Vec<Asked> {
@@ -186,9 +196,9 @@ impl Origin {
         match sequence_in(&path) {
             Some(sequence) if sequence <= newest => {
                 let body = if path.starts_with("/north/") {
-                    regional(sequence)
+                    origin.regional(sequence)
                 } else {
-                    segment(sequence)
+                    origin.segment(sequence)
                 };
                 match range {
                     None => body.into_response(),

@@ -5,8 +5,6 @@
 //! The tests use a small tmpfs in its own mount namespace. They need the program `unshare`, and
 //! either root or user namespaces.
 
-mod common;
-
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -14,32 +12,24 @@ use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use common::reporting_writer::{Expected, payload};
-use common::{GroupStore, append, append_later, entry, options, vote};
 use espalier_raft_store::snapshot::Description;
 use espalier_raft_store::{Health, OpenError, Store, StoreOptions};
-use libtest_mimic::{Arguments, Failed, Trial};
+use libtest_mimic::{Failed, Trial};
 use openraft::storage::RaftLogStorage;
 
-const CHILD: &str = "--on-a-small-disk";
+use crate::common::reporting_writer::{Expected, payload};
+use crate::common::{GroupStore, append, append_later, entry, options, vote};
+
+pub(crate) const CHILD: &str = "--on-a-small-disk";
 const MIB: u64 = 1 << 20;
 const DISK: u64 = 64 * MIB;
 const DEADLINE: Duration = Duration::from_secs(60);
 
-fn main() {
-    let arguments: Vec<String> = std::env::args().collect();
-    if let [_, child, dir, reserve] = arguments.as_slice()
-        && child == CHILD
-    {
-        let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-        runtime.block_on(fill_and_free_disk(Path::new(dir), reserve.parse().expect("a number")));
-        return;
-    }
-    let trials = vec![
+pub(crate) fn trials() -> Vec<Trial> {
+    vec![
         Trial::test("free_space_is_checked_before_a_write", || on_a_small_disk(4 * MIB)),
         Trial::test("no_data_are_lost_if_sled_runs_out_of_space", || on_a_small_disk(0)),
-    ];
-    libtest_mimic::run(&Arguments::from_args(), trials).exit();
+    ]
 }
 
 /// Runs this program again on a new tmpfs.
@@ -101,7 +91,7 @@ async fn write_on(mut log: GroupStore, group: u64, expected: Arc<Mutex<Expected>
     }
 }
 
-async fn fill_and_free_disk(dir: &Path, reserve: u64) {
+pub(crate) async fn fill_and_free_disk(dir: &Path, reserve: u64) {
     let home = dir.join("store");
     let options = StoreOptions { reserve_bytes: reserve, ..options() };
     let store = Store::open(&home, &options).expect("opened");

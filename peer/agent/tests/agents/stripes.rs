@@ -1,19 +1,16 @@
 //! Tests whole agents that take a track in four stripes, each from a different peer, over real
 //! links on loopback. The test acts as the node: it assigns the source of each stripe.
 
-#[cfg(test)]
-mod support;
-
 use std::time::Duration;
 
 use espalier_proto::v1::{self, peer_message::Kind};
 use serde_json::Value;
 
-use crate::support::peer::{Peer, every_object_is_the_origins};
+use crate::support::peer::Peer;
 use crate::support::{Node, Origin, Place, wait_for};
 
 /// How many whole chunks each segment of the origin has.
-pub(crate) const SEGMENT_CHUNKS: usize = 6;
+const SEGMENT_CHUNKS: usize = 6;
 const STRIPES: usize = 4;
 
 /// Assigns five peers their places. Each of the first four is the root of one stripe and a leaf in
@@ -53,7 +50,7 @@ fn sources(stats: &Value) -> (Vec<String>, bool) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_loss_of_one_of_four_parents_only_affects_its_stripe() {
-    let origin = Origin::start().await;
+    let origin = Origin::with_chunks(SEGMENT_CHUNKS).await;
     let node = Node::start(&origin).await;
     let mut roots = Vec::new();
     for _ in 0..STRIPES {
@@ -94,7 +91,7 @@ async fn the_loss_of_one_of_four_parents_only_affects_its_stripe() {
     .await;
     for peer in everybody() {
         let stats = peer.stats().await;
-        every_object_is_the_origins(&stats);
+        origin.expect_own_objects(&stats);
         assert_eq!(stats["playout"]["stalls"], 0, "{stats}");
     }
     node.hears(&leaf.id, "the leaf reports the source of each stripe", |kind| {
@@ -116,7 +113,7 @@ async fn the_loss_of_one_of_four_parents_only_affects_its_stripe() {
         .await;
     for peer in roots.iter().chain([&leaf]) {
         let stats = peer.stats().await;
-        every_object_is_the_origins(&stats);
+        origin.expect_own_objects(&stats);
         assert_eq!(stats["playout"]["stalls"], 0, "{stats}");
         let (from, _) = sources(&stats);
         for stripe in (0..STRIPES).filter(|stripe| *stripe != lost) {

@@ -1,8 +1,5 @@
 //! Tests whole agents with a real signer's feed, real HTTP on both sides, and links on loopback.
 
-#[cfg(test)]
-mod support;
-
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
@@ -10,11 +7,8 @@ use espalier_proto::v1::{self, peer_message::Kind};
 
 use tokio::runtime::Handle;
 
-use crate::support::peer::{Peer, child_of, every_object_is_the_origins, root_and_child};
-use crate::support::{Node, Origin, OwnSigner, own_runtime, segment, wait_for};
-
-/// How many whole chunks each segment of the origin has.
-pub(crate) const SEGMENT_CHUNKS: usize = 2;
+use crate::support::peer::{Peer, child_of, root_and_child};
+use crate::support::{Node, Origin, OwnSigner, own_runtime, wait_for};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_child_plays_what_the_origin_has_from_its_parent() {
@@ -22,7 +16,7 @@ async fn a_child_plays_what_the_origin_has_from_its_parent() {
     let node = Node::start(&origin).await;
     let (root, child) = root_and_child(&node).await;
     for peer in [&root, &child] {
-        every_object_is_the_origins(&peer.stats().await);
+        origin.expect_own_objects(&peer.stats().await);
     }
     // How much a new peer reads from the CDN depends on how soon its link opens. Once data flows
     // from its parent, reads that have already started may still finish, but no more are started.
@@ -36,7 +30,7 @@ async fn a_child_plays_what_the_origin_has_from_its_parent() {
     let master = child.get("/demo/master.m3u8").await.text().await.unwrap();
     assert!(master.contains("main/index.m3u8"), "{master}");
     let (sequence, body) = play_newest(&child).await;
-    assert_eq!(body, segment(sequence));
+    assert_eq!(body, origin.segment(sequence));
 
     assert!(child.get("/healthz").await.status().is_success());
     for line in child.get("/metrics").await.text().await.unwrap().lines() {
@@ -70,7 +64,7 @@ async fn a_root_reads_the_cdn_at_addresses_of_its_own_though_they_expire() {
     let root = Peer::start_on(&Handle::current(), &node, Some(entry)).await;
     node.assign(&root.id, None, &[]);
     wait_for("ten objects", || async { root.stats().await["objects"].get(9).map(drop) }).await;
-    every_object_is_the_origins(&root.stats().await);
+    origin.expect_own_objects(&root.stats().await);
     let taken = origin.segments_taken_by(&root.id);
     let own = |path: &&String| path.starts_with("/own/");
     assert_eq!(taken.iter().find(|path| !own(path)), None);
@@ -112,7 +106,7 @@ async fn a_players_playlist_continues_when_the_packager_is_restarted() {
     let (_, first) = seen.iter().find(|(_, name)| name.starts_with("1-")).unwrap();
     let sequence = first.trim_start_matches("1-").trim_end_matches(".ts");
     let body = child.get(&format!("/demo/main/{first}")).await.bytes().await;
-    assert_eq!(body.unwrap(), segment(sequence.parse().unwrap()));
+    assert_eq!(body.unwrap(), origin.segment(sequence.parse().unwrap()));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -125,7 +119,7 @@ async fn viewers_play_although_only_the_signer_gets_playlists() {
         let (first, _) = play_newest(peer).await;
         wait_for("the playlist goes on", || async {
             let (sequence, played) = play_newest(peer).await;
-            assert!(played == segment(sequence), "segment {sequence}");
+            assert!(played == origin.segment(sequence), "segment {sequence}");
             (sequence >= first + 4).then_some(())
         })
         .await;
@@ -161,7 +155,7 @@ async fn a_child_goes_on_when_its_parent_is_killed() {
     wait_for("the child goes on", || async { (child.newest().await >= before + 16).then_some(()) })
         .await;
     let stats = child.stats().await;
-    every_object_is_the_origins(&stats);
+    origin.expect_own_objects(&stats);
     assert_eq!(stats["playout"]["stalls"], 0, "{stats}");
     node.hears(
         &child.id,
@@ -180,7 +174,7 @@ async fn the_tree_continues_without_its_node_and_its_signer() {
     for peer in [&root, &child] {
         wait_for("bypass", || async {
             let (sequence, played) = play_newest(peer).await;
-            assert!(played == segment(sequence), "segment {sequence}");
+            assert!(played == origin.segment(sequence), "segment {sequence}");
             let stats = peer.stats().await;
             (stats["counters"]["bypassed_objects"].as_u64()? >= 3
                 && stats["tracks"][0]["state"] == "bypass")
@@ -191,7 +185,7 @@ async fn the_tree_continues_without_its_node_and_its_signer() {
         assert_eq!(stats["session"], "detached");
 
         assert_eq!(stats["playout"]["stalls"], 0, "{stats}");
-        every_object_is_the_origins(&stats);
+        origin.expect_own_objects(&stats);
     }
 }
 
@@ -208,7 +202,7 @@ async fn the_next_signer_replaces_one_that_fails() {
         .await;
     for peer in [&root, &child] {
         let stats = peer.stats().await;
-        every_object_is_the_origins(&stats);
+        origin.expect_own_objects(&stats);
         assert_eq!(stats["playout"]["stalls"], 0, "{stats}");
         assert_eq!(stats["counters"]["conflicting_statements"], 0, "{stats}");
         let newest = stats["objects"].as_array().unwrap().last().unwrap();
@@ -245,7 +239,7 @@ async fn a_viewer_with_a_regional_address_gets_its_own_programme() {
         .await;
     let player = wait_for("the viewer is marked", || async {
         let (sequence, played) = play_newest(&child).await;
-        assert!(played == support::regional(sequence), "segment {sequence}");
+        assert!(played == origin.regional(sequence), "segment {sequence}");
         None::<()>
     });
     let is_marked = |kind: &Kind| matches!(kind, Kind::Report(it) if it.marked_per_viewer);

@@ -4,7 +4,7 @@ use espalier_peer::{Agent, AgentConfig};
 use serde_json::Value;
 use tokio::runtime::Handle;
 
-use super::{DEADLINE, Node, segment_hash, wait_for};
+use super::{DEADLINE, Node, wait_for};
 
 /// An agent, and a client for its local server.
 pub(crate) struct Peer {
@@ -78,14 +78,4 @@ pub(crate) async fn child_of(root: &Peer, node: &Node) -> Peer {
     })
     .await;
     child
-}
-
-/// Checks that every completed object in `stats` has the hash of the origin's segment.
-pub(crate) fn every_object_is_the_origins(stats: &Value) {
-    let objects = stats["objects"].as_array().unwrap();
-    assert!(!objects.is_empty());
-    for object in objects {
-        let sequence = object["sequence"].as_u64().unwrap();
-        assert_eq!(object["sha256"], segment_hash(sequence), "{object}");
-    }
 }

@@ -5,34 +5,25 @@
 //! truncations and purges before they take effect. The parent process kills it at a random time,
 //! opens the store and compares.
 
-mod common;
-
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use common::options;
-use common::reporting_writer::{Expected, GROUPS, write_group};
 use espalier_raft_store::Store;
-use libtest_mimic::{Arguments, Failed, Trial};
+use libtest_mimic::{Failed, Trial};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
-const ROUNDS: u64 = 100;
-const CHILD: &str = "--write-until-killed";
+use crate::common::options;
+use crate::common::reporting_writer::{Expected, GROUPS, write_group};
 
-fn main() {
-    let arguments: Vec<String> = std::env::args().collect();
-    if let [_, child, dir, round] = arguments.as_slice()
-        && child == CHILD
-    {
-        write_until_killed(Path::new(dir), round.parse().expect("a number"));
-        return;
-    }
+const ROUNDS: u64 = 100;
+pub(crate) const CHILD: &str = "--write-until-killed";
+
+pub(crate) fn trials() -> Vec<Trial> {
     let name = "killed_writers_lose_no_acknowledged_data";
-    let trials = vec![Trial::test(name, || a_hundred_kills().map_err(Failed::from))];
-    libtest_mimic::run(&Arguments::from_args(), trials).exit();
+    vec![Trial::test(name, || a_hundred_kills().map_err(Failed::from))]
 }
 
 fn report(line: &str) {
@@ -40,7 +31,7 @@ fn report(line: &str) {
     writeln!(out, "{line}").and_then(|()| out.flush()).expect("the parent reads the output");
 }
 
-fn write_until_killed(dir: &Path, term: u64) {
+pub(crate) fn write_until_killed(dir: &Path, term: u64) {
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).build().expect("a runtime");
     runtime.block_on(async {

@@ -1,0 +1,8 @@
+//! Tests whole agents, with real HTTP on both sides and links on loopback.
+
+#![cfg(test)]
+
+mod differential;
+mod live;
+mod stripes;
+mod support;
