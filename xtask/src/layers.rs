@@ -30,6 +30,7 @@ const LAYERS: &[&[&str]] = &[
     &["cli", "orchestrator/server", "peer/agent"],
     &["peer/library"],
     // Tools for tests and benchmarks, which no product may use.
+    &["testing/origin"],
     &["testing/virtual-time", "testing/audience-sim", "testing/node"],
     &["testing/planner-sim", "testing/e2e", "testing/fuzz", "testing/cluster-sim", "xtask"],
 ];

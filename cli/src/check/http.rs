@@ -225,10 +225,8 @@ mod tests {
                 None => StatusCode::OK.into_response(),
             }
         };
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://{}/", listener.local_addr().unwrap());
-        tokio::spawn(axum::serve(listener, axum::Router::new().fallback(answer)).into_future());
-        url
+        let address = espalier_test_origin::serve(axum::Router::new().fallback(answer)).await;
+        format!("http://{address}/")
     }
 
     #[tokio::test]

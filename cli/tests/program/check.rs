@@ -23,9 +23,7 @@ async fn each_fault_of_a_server_is_named_with_its_setting() {
     let router = Router::new()
         .route("/live.m3u8", get(playlist))
         .route("/{segment}", get(async || "<html>"));
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    tokio::spawn(axum::serve(listener, router).into_future());
+    let address = espalier_test_origin::serve(router).await;
     let table: [(&str, &[&str]); 3] = [
         (
             "live.m3u8",

@@ -258,9 +258,7 @@ mod tests {
         let router = axum::Router::new()
             .route("/stream", post(Redirect::temporary("/moved")))
             .route("/moved", post(referer));
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let link = format!("http://{}/watch/news", listener.local_addr().unwrap());
-        tokio::spawn(axum::serve(listener, router).into_future());
+        let link = format!("http://{}/watch/news", espalier_test_origin::serve(router).await);
         let args = Command::parse_from(["support", &link]).args;
         let client = args.client().unwrap();
         assert_eq!(args.ask(&client, "source", "live.m3u8?token=1").await.unwrap(), false);

@@ -10,7 +10,7 @@ use espalier_raft_store::{Health, OpenError, Store, StoreError};
 use libtest_mimic::Trial;
 use openraft::storage::RaftLogStorage;
 
-use crate::common::{append, append_later, entry, options, vote};
+use crate::common::{append, append_later, entry, options, read, vote};
 
 pub(crate) const CHILD: &str = "--fail-to-sync";
 
@@ -67,6 +67,6 @@ pub(crate) async fn fail_to_sync() {
 
     let store = Store::open(dir.path(), &options()).expect("opened");
     let mut log = store.group(1).await.expect("a group");
-    let found = common::read(&mut log, 0..10).await;
+    let found = read(&mut log, 0..10).await;
     assert_eq!(found.first(), Some(&entry(1, 0, vec![1])), "acknowledged data are kept");
 }

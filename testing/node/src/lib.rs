@@ -13,8 +13,9 @@ mod requests;
 mod status;
 mod wait;
 
+pub use espalier_test_origin::serve;
 pub use node::{Authed, Bearer, TestNode, customer};
-pub use origin::{guarded_origin, ladder, no_origin, nowhere, origin, serve};
+pub use origin::{guarded_origin, ladder, no_origin, nowhere, origin};
 pub use page::{ATTACH, Answers, Attached, MEASURE, PAGE, Page, SEND, measure};
 pub use peer::{FakePeer, hex, is_cdn, open, session, source_peer};
 pub use requests::{create_request, set_public, token_request};

@@ -1,6 +1,6 @@
 //! Origins with a small static stream.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 
 use axum::Router;
 use axum::http::StatusCode;
@@ -9,6 +9,7 @@ use axum::middleware::Next;
 use axum::response::IntoResponse as _;
 use axum::routing::get;
 use espalier_process::free_address;
+use espalier_test_origin::serve;
 
 /// Returns a URI with a port of this machine at which no process listens.
 pub fn nowhere() -> String {
@@ -62,12 +63,4 @@ fn routes() -> Router {
         }
     };
     Router::new().route("/live.m3u8", get(|| async { PLAYLIST })).route("/{name}", get(segment))
-}
-
-/// Serves routes on a free port.
-pub async fn serve(router: Router) -> SocketAddr {
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    tokio::spawn(async move { axum::serve(listener, router).await.unwrap() });
-    address
 }

@@ -8,6 +8,7 @@ use axum::http::header::LOCATION;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use espalier_media::{ByteRange, MasterHeader, ObjectKey, Track, TrackIndex, TrackKind};
+use espalier_test_origin::serve;
 use reqwest::StatusCode;
 use reqwest::header::{CONTENT_RANGE, RANGE};
 
@@ -54,9 +55,7 @@ struct Scene {
 
 impl Scene {
     async fn new() -> Self {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let base = format!("http://{}", listener.local_addr().unwrap());
-        tokio::spawn(async move { axum::serve(listener, Router::new().fallback(mood)).await });
+        let base = format!("http://{}", serve(Router::new().fallback(mood)).await);
         let (sender, events) = mpsc::channel(64);
         let proxy = Proxy::new(&crate::AgentConfig::new("", "demo", ""), false).unwrap();
         Self {
@@ -162,15 +161,13 @@ async fn a_cancelled_read_is_not_expected_any_more() {
 #[tokio::test]
 async fn a_read_that_fails_goes_to_the_next_cdn_and_later_ones_begin_there() {
     let mut scene = Scene::new().await;
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let first = format!("http://{}/live", listener.local_addr().unwrap());
     let asked = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&asked);
     let refuse = move || {
         counter.fetch_add(1, Ordering::Relaxed);
         async { StatusCode::FORBIDDEN }
     };
-    tokio::spawn(async move { axum::serve(listener, Router::new().fallback(refuse)).await });
+    let first = format!("http://{}/live", serve(Router::new().fallback(refuse)).await);
     let track = Track {
         index: TrackIndex(0),
         name: "v0".to_owned(),

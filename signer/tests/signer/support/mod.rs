@@ -3,7 +3,6 @@
 //! It changes only when a test publishes something, so no test depends on the speed of the machine.
 
 mod live;
-mod server;
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
@@ -12,11 +11,8 @@ use espalier_media::{Descriptor, SignedStatement, Statement};
 use espalier_signer::{FeedEvent, OriginClient, SignerHandle};
 use tokio::net::TcpSocket;
 
+pub(crate) use espalier_test_origin::{Origin, REFUSES, Resource};
 pub(crate) use live::Live;
-pub(crate) use server::{Origin, Resource};
-
-/// A line in the playlists of an origin that refuses requests which it should hold.
-pub(crate) const REFUSES: &str = "# refuses to wait";
 
 /// The time after which a test gives up waiting.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(30);

@@ -154,8 +154,5 @@ pub(crate) async fn origin(reads: Arc<AtomicU64>) -> Result<std::net::SocketAddr
     let router = Router::new()
         .route("/{channel}/live.m3u8", get(playlist))
         .route("/{channel}/{segment}", get(segment));
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
-    let address = listener.local_addr()?;
-    tokio::spawn(async move { axum::serve(listener, router).await });
-    Ok(address)
+    Ok(espalier_test_origin::serve(router).await)
 }

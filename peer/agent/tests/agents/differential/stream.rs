@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::Request;
-use axum::http::{StatusCode, header};
+use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -300,14 +300,11 @@ fn range_line(number: u64) -> String {
 
 /// Serves the streams, each in a folder named after its seed. Returns the base URL.
 pub(crate) async fn serve(streams: Vec<Arc<Stream>>) -> String {
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let base = format!("http://{}", listener.local_addr().unwrap());
     let router = Router::new().fallback(move |request: Request| {
         let answer = answer(&streams, &request);
         async move { answer }
     });
-    tokio::spawn(async move { axum::serve(listener, router).await });
-    base
+    format!("http://{}", espalier_test_origin::serve(router).await)
 }
 
 fn answer(streams: &[Arc<Stream>], request: &Request) -> Response {
@@ -325,12 +322,5 @@ fn answer(streams: &[Arc<Stream>], request: &Request) -> Response {
     let Some(body) = stream.resource(path, request.uri().query()) else {
         return StatusCode::NOT_FOUND.into_response();
     };
-    let range = request.headers().get(header::RANGE);
-    let range = range.and_then(|range| range.to_str().ok()?.strip_prefix("bytes="));
-    let Some((first, last)) = range.and_then(|range| range.split_once('-')) else {
-        return body.into_response();
-    };
-    let (first, last): (usize, usize) = (first.parse().unwrap(), last.parse().unwrap());
-    let place = [(header::CONTENT_RANGE, format!("bytes {first}-{last}/{}", body.len()))];
-    (StatusCode::PARTIAL_CONTENT, place, body[first..=last].to_vec()).into_response()
+    espalier_test_origin::file(body, request.headers())
 }

@@ -20,6 +20,7 @@ use espalier_proto::v1::{self, node_message};
 use espalier_signer::{
     ServiceLimits, Signer, SignerConfig, SignerHandle, SignerState, StatementService,
 };
+use espalier_test_origin::{file, serve};
 use sha2::{Digest as _, Sha256};
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, mpsc};
@@ -70,12 +71,9 @@ impl Origin {
 
     /// Starts an origin whose segments have this many whole chunks.
     pub(crate) async fn with_chunks(chunks: usize) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let uri = format!("http://{}/live.m3u8", listener.local_addr().unwrap());
-        let origin = Self { chunks, ..Self::elsewhere(uri) };
-        let router = Router::new().fallback(Self::answer).with_state(origin.clone());
-        tokio::spawn(async move { axum::serve(listener, router).await });
-        origin
+        let origin = Self { chunks, ..Self::elsewhere(String::new()) };
+        let address = serve(Router::new().fallback(Self::answer).with_state(origin.clone())).await;
+        Self { uri: format!("http://{address}/live.m3u8"), ..origin }
     }
 
     /// Refers to an origin that already runs elsewhere.
@@ -200,16 +198,7 @@ impl Origin {
                 } else {
                     origin.segment(sequence)
                 };
-                match range {
-                    None => body.into_response(),
-                    Some((first, last)) => {
-                        let last = last.min(body.len() - 1);
-                        let place = format!("bytes {first}-{last}/{}", body.len());
-                        let part = body[first..=last].to_vec();
-                        let place = [(header::CONTENT_RANGE, place)];
-                        (StatusCode::PARTIAL_CONTENT, place, part).into_response()
-                    }
-                }
+                file(body, request.headers())
             }
             _ => StatusCode::NOT_FOUND.into_response(),
         }
