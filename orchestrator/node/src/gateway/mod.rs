@@ -1,6 +1,6 @@
 //! The connection between the sessions at this node and the owners of their channels.
 //!
-//! Each session has a bounded queue of messages to its peer ([`SessionSender`]). The [`ShardGateway`] of a
+//! Each session has a bounded queue of messages to its peer ([`SessionSender`]). The `ShardGateway` of a
 //! shard runs the gateway's engine and keeps a stream open to the node that owns the shard. When the
 //! shard's ownership moves to another node, the sessions stay at this one.
 

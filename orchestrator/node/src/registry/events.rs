@@ -116,7 +116,7 @@ impl Registry {
         drop(newest.wait_for(|newest| *newest > number).await);
     }
 
-    /// Returns up to `count` events after a number, as [`Event::seen_by`] selects them.
+    /// Returns up to `count` events after a number, as `Event::seen_by` selects them.
     pub fn events(&self, after: u64, count: usize, grant: &Grant, types: &[String]) -> EventPage {
         let log = self.cluster.meta().read(|_, state| state.events().clone());
         let (mut events, mut position) = (Vec::new(), after);

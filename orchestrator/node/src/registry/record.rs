@@ -21,7 +21,7 @@ use crate::secret;
 const REVISION: char = '.';
 
 /// A channel's settings. Backups contain them in serialized form, without the incarnation and with
-/// [`NewerSettings`] beside them.
+/// `NewerSettings` beside them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChannelRecord {
     /// The channel's id.

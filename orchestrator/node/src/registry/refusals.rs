@@ -85,7 +85,7 @@ pub struct Refusals {
 
 impl Refusals {
     /// Adds a refusal, and removes those that have expired. Returns whether the list is still within
-    /// [`MAX_REFUSED`].
+    /// `MAX_REFUSED`.
     pub fn add(&mut self, refused: Refused) -> bool {
         let until = refused.until();
         self.add_until(refused, until)

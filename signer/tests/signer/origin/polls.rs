@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use espalier_signer::OriginState;
+use espalier_test_origin::REFUSES;
 
 use super::{start, until_state};
-use crate::support::{Live, Origin, REFUSES, Reader, wait_for};
+use crate::support::{Live, Origin, Reader, wait_for};
 
 #[tokio::test]
 async fn polls_are_conditional_and_within_their_budget() {
