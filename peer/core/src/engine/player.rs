@@ -139,13 +139,17 @@ impl RelayEngine {
         });
     }
 
-    /// Lets the playhead advance as far as the first object that it lacks.
+    /// Lets the playhead advance as far as the first object that it lacks. The player does not wait for
+    /// one that it has skipped.
     pub(super) fn play(&mut self, t: usize) {
         let (track, at) = (&self.tracks[t], self.tracks[t].playout.position(self.now));
         let is_ahead = |it: &&Object| Some(it.position + it.descriptor().duration) > at;
         let wanted = track.index.into_iter().flat_map(|index| self.ring.wanted_of(index));
         let needed = wanted.filter(|key| key.is_played() && self.is_needed(t, key));
-        let missing = needed.filter_map(|key| self.ring.get(key)).find(is_ahead);
+        let awaited = |key: &ObjectKey| {
+            self.ring.get(key).filter(|object| object.is_asked_for || track.asked <= Some(*key))
+        };
+        let missing = needed.filter_map(awaited).find(is_ahead);
         let playable = missing.map_or(track.playout.end(), |it| it.position);
         self.tracks[t].playout.advance(playable, self.now);
     }

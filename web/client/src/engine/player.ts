@@ -116,13 +116,14 @@ export function giveUp(
   e.publish({ type: status === "lost" ? "lost" : "evicted", object: object.key });
 }
 
-/** Lets the playhead advance as far as the first object that it lacks. */
+/** Lets the playhead advance as far as the first object that it lacks and the player has not skipped. */
 export function play(e: RelayEngine, track: Track): void {
   const at = track.playout.position(e.now) ?? -Infinity;
   const missing = e.ring
     .wantedOf(track.index)
     .filter((key) => isPlayed(key) && isNeeded(e, track, key))
     .map((key) => e.ring.get(key))
+    .filter((it) => it && (it.isAskedFor || compareKeys(track.asked ?? it.key, it.key) <= 0))
     .find((it) => it && it.position + it.descriptor.durationMs > at);
   track.playout.advance(missing?.position ?? track.playout.end, e.now);
 }

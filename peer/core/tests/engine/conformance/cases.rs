@@ -75,6 +75,8 @@ pub(crate) fn all() -> Value {
         schedule::silent_request(true),
         schedule::silent_request(false),
         schedule::skipped(),
+        schedule::passed_over(true),
+        schedule::passed_over(false),
         stripes::other_count(),
         schedule::deadline(),
         schedule::outage(),

@@ -123,6 +123,23 @@ pub(super) fn skipped() -> Value {
     script.done()
 }
 
+/// Segment 3 never arrives, and the player asks for segment 4.
+pub(super) fn passed_over(is_skipped: bool) -> Value {
+    let name = match is_skipped {
+        true => "a missing segment that the player has skipped is no stall",
+        false => "a missing segment that the player has asked for is a stall",
+    };
+    let mut script = Script::under_parent(name, Value::Null, &[]);
+    script.has_figures = true;
+    script.statement(PARENT, "s3").whole(PARENT, 4);
+    if !is_skipped {
+        wants(&mut script, 3, None);
+    }
+    wants(&mut script, 4, None);
+    script.idle_with(PARENT, 3_000);
+    script.done()
+}
+
 pub(super) fn silent_request(is_linked: bool) -> Value {
     let name = match is_linked {
         true => "a silent request goes on while a link is alive",
@@ -255,11 +272,13 @@ pub(super) fn idle_downlink() -> Value {
 /// The start of a ping that measures the uplink.
 const PROBE: &str = "1074696d650000";
 
+/// What all cases share.
+static SUITE: std::sync::LazyLock<Value> = std::sync::LazyLock::new(
+    || json!({ "public_key": super::cases::public_key(), "statements": statements() }),
+);
+
 /// Returns the times and the commands of a case that contain a text.
 pub(super) fn lines(case: &Value, text: &str) -> Vec<String> {
-    static SUITE: std::sync::LazyLock<Value> = std::sync::LazyLock::new(
-        || json!({ "public_key": super::cases::public_key(), "statements": statements() }),
-    );
     let steps = case["steps"].as_array().expect("steps").iter().zip(play(&SUITE, case).0);
     let all =
         steps.flat_map(|(step, lines)| lines.into_iter().map(|it| format!("{} {it}", step["at"])));
@@ -303,4 +322,10 @@ fn the_cases_show_the_rule() {
     ] {
         assert_eq!(times(&case, command), expected, "{}", case["name"]);
     }
+}
+
+#[test]
+fn only_a_segment_that_the_player_needs_can_stall_it() {
+    let stalls = |is_skipped| play(&SUITE, &passed_over(is_skipped)).1["stalls"].clone();
+    assert_eq!([stalls(true), stalls(false)], [0, 1]);
 }
