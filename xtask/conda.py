@@ -1,6 +1,7 @@
 """Installs packages from conda-forge with rattler, conda's client library: conda.py DIRECTORY PACKAGE..."""
 
 import asyncio
+import os
 import sys
 
 from rattler import VirtualPackage, install, solve
@@ -12,3 +13,5 @@ async def main(directory: str, *packages: str) -> None:
 
 
 asyncio.run(main(*sys.argv[1:]))
+# rattler's threads may still call into Python, which then aborts while it shuts down.
+os._exit(0)
