@@ -174,8 +174,11 @@ pub(crate) const SLICES: &[&[Step]] = &[
     ],
     &[
         step("web: servers", "the player page with MediaMTX and nginx-rtmp", Scenes(&[
-            "servers-encoders", "servers-mediamtx", "servers-nginx", "servers-recordings", "servers-sessions", "servers-small-audience",
+            "servers-encoders", "servers-mediamtx", "servers-nginx", "servers-recordings",
         ])),
+    ],
+    &[
+        step("web: savings", "what a few viewers save a media server", Scenes(&["servers-sessions", "servers-small-audience"])),
     ],
     &[
         step("setup", "`espalier setup` on a clean system, up to two browsers that share over HTTPS", Scenes(&["setup"])),
