@@ -3,6 +3,12 @@ import { encoder, mediamtx } from "../media_servers.mjs";
 import { until } from "../processes.mjs";
 import { guest, says, shows, text } from "../watching.mjs";
 
+/**
+ * OBS's default. At half this rate, ffmpeg packs more audio into one MPEG-TS packet than a part lasts.
+ * MediaMTX then makes empty parts, on which hls.js stalls with or without Espalier.
+ */
+const AUDIO = "-ac 2 -b:a 160k";
+
 /** ffmpeg's options, and what the page says if it cannot play. Debian's Chromium has no decoder for HEVC. */
 const ENCODERS = {
   "obs-defaults": ["-g 200 -bf 2"],
@@ -15,7 +21,7 @@ const ENCODERS = {
 export default async function encoders(stage, say) {
   for (const [name, [options, notice]] of Object.entries(ENCODERS)) {
     const { srt, source } = await mediamtx(stage);
-    const sender = (await encoder(stage, undefined, options))(srt);
+    const sender = (await encoder(stage, undefined, `${AUDIO} ${options}`))(srt);
     await stage.channel(name, { playlist: () => source }, "--public");
     const link = `${stage.endpoint}/watch/${name}`;
     // A page that cannot play offers no choice.
