@@ -91,6 +91,12 @@ impl Process {
         read_lossy(&self.stderr)
     }
 
+    /// Returns the path of the log file.
+    #[must_use]
+    pub fn log_file(&self) -> &Path {
+        &self.stderr
+    }
+
     /// Returns everything that was written to stdout so far.
     #[must_use]
     pub fn output(&self) -> String {

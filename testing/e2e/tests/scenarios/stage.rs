@@ -6,6 +6,8 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
@@ -28,6 +30,10 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 const MOST_CHANNELS: u32 = 120;
 /// How long each session of the load stays open.
 const STAY: Duration = Duration::from_millis(200);
+
+/// The reasons for a new source that show a lost session or link, as `channel tree --why` prints them.
+const LOSSES: [&str; 7] =
+    ["joined", "returned", "parent left", "succession", "switched", "link failed", "no data"];
 
 /// An edge of a tree: track, child, source.
 type Edge = (String, String, String);
@@ -56,6 +62,8 @@ pub(crate) struct Stage {
     pub(crate) home: String,
     edges: BTreeSet<Edge>,
     processes: BTreeSet<u32>,
+    /// The peers' log files.
+    logs: Vec<PathBuf>,
     generations: BTreeMap<String, Generation>,
     _signer: Process,
 }
@@ -84,6 +92,7 @@ impl Stage {
             home,
             edges: BTreeSet::new(),
             processes,
+            logs: scene.peers.iter().map(|peer| peer.process.log_file().to_owned()).collect(),
             generations: BTreeMap::new(),
             _signer: signer,
         };
@@ -100,18 +109,39 @@ impl Stage {
     }
 
     /// Checks that the tree that `cli` returns has the remembered edges.
+    ///
+    /// On a busy machine, peers report late parents, and the planner is right to move them. Only
+    /// then may edges differ, and never because a session or a link was lost.
     pub(crate) fn expect_same_edges(&self, cli: &Cli) -> Result<()> {
         let tree = wait_until("the tree is shown", TIMEOUT, || Ok(Some(cli.tree(CHANNEL)?)))?;
         let now = edges(&tree);
-        let reason = |(_, child, _): &Edge| cli.text(&["channel", "tree", CHANNEL, "--why", child]);
-        ensure!(
-            now == self.edges,
-            "edges changed:\ngone {:?}\nnew {:?}\n{}",
+        if now == self.edges {
+            return Ok(());
+        }
+        let mut reasons = String::new();
+        for (_, child, source) in now.difference(&self.edges) {
+            let places = cli.text(&["channel", "tree", CHANNEL, "--why", child])?;
+            let source = format!("from {source}:");
+            reasons.extend(places.split_inclusive('\n').filter(|place| place.contains(&source)));
+        }
+        let changes = format!(
+            "gone {:?}\nnew {:?}\n{reasons}",
             self.edges.difference(&now).collect::<Vec<_>>(),
             now.difference(&self.edges).collect::<Vec<_>>(),
-            now.difference(&self.edges).map(reason).collect::<Result<String>>()?
         );
+        let children = |edges: &BTreeSet<Edge>| -> BTreeSet<String> {
+            edges.iter().map(|(_, child, _)| child.clone()).collect()
+        };
+        let is_lost = children(&now) != children(&self.edges)
+            || LOSSES.iter().any(|loss| reasons.contains(&format!(": {loss} (")));
+        ensure!(!is_lost && self.has_late_parents()?, "edges changed:\n{changes}");
+        eprintln!("peers have reported late parents, and were moved:\n{changes}");
         Ok(())
+    }
+
+    fn has_late_parents(&self) -> Result<bool> {
+        let logs = self.logs.iter().map(fs::read_to_string).collect::<Result<Vec<_>, _>>()?;
+        Ok(logs.iter().any(|log| log.contains("state=Late")))
     }
 
     /// Checks that no peer has gone back to an older assignment.
