@@ -196,6 +196,8 @@ pub(crate) const SLICES: &[&[Step]] = &[
     &[
         step("apps", "libespalier's header is up to date, and a stream plays through an app's whole life, also in Java",
              Own(apps::check)).with(Needed::Apps),
+    ],
+    &[
         step("apps: players", "the library's packages in new projects: mpv, GStreamer, the JVM and a browser in one tree",
              Own(apps::check_players)).with(Needed::Apps),
     ],
