@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { enter } from "../../testing/browser/namespaces.mjs";
-import { HUB, makeHub } from "./lib/home.mjs";
+import { PUBLIC_HUB, makePublicHub } from "../../testing/browser/network.mjs";
 import { WrongOption, checkPrograms, optionsFrom } from "./lib/options.mjs";
 import { Origin } from "./lib/origin.mjs";
 import { play } from "./lib/run.mjs";
@@ -27,7 +27,7 @@ class Streams {
     if (this.origin && isDeepStrictEqual(this.origin.stream, stream)) return this.origin;
     await this.end();
     const live = join(this.directory, `live${this.#made++}`);
-    this.origin = new Origin({ live, pages: this.pages, host: HUB, stream });
+    this.origin = new Origin({ live, pages: this.pages, host: PUBLIC_HUB, stream });
     await this.origin.start();
     return this.origin;
   }
@@ -42,7 +42,7 @@ class Streams {
 async function compare(directory, { scenes, systems: names, runs, rate, wishes, results }) {
   const systems = await Promise.all(names.map((name) => System.load(name)));
   checkPrograms({ scenes, systems: names });
-  await makeHub();
+  await makePublicHub();
   const streams = new Streams(directory);
   await mkdir(streams.pages);
   for (const system of systems) await system.publish(streams.pages);

@@ -1,8 +1,6 @@
 // Stands in front of a stream's server, and counts all bytes, also the signer's.
 import { randomUUID } from "node:crypto";
-import { once } from "node:events";
-import { createServer } from "node:http";
-import { HUB } from "./network.mjs";
+import { serve } from "./http.mjs";
 
 export class Front {
   bytes = 0;
@@ -15,12 +13,10 @@ export class Front {
   /** With `hasSessions`, it imitates MediaMTX 1.18 and later, which binds each reader to its address. */
   static async start(stage, source, hasSessions = false) {
     const front = Object.assign(new Front(), { stream: new URL(source), hasSessions });
-    const server = createServer((request, response) =>
-      front.#answer(request, response).catch(() => response.destroy()),
-    );
-    await once(server.listen(0, HUB), "listening");
-    front.source = `http://${HUB}:${server.address().port}${front.stream.pathname}`;
-    stage.lines.push({ close: () => server.close().closeAllConnections() });
+    const answer = (request, response) => front.#answer(request, response);
+    const server = await serve(answer, { allowed: "range" });
+    front.source = server.uri + front.stream.pathname;
+    stage.lines.push({ close: server.end });
     return front;
   }
 
@@ -28,11 +24,8 @@ export class Front {
     return this.source;
   }
 
-  async #answer({ url: path, headers, method, socket }, response) {
+  async #answer({ url: path, headers, socket }, response) {
     const url = new URL(path, this.stream);
-    response.setHeader("access-control-allow-origin", "*");
-    response.setHeader("access-control-allow-headers", "range");
-    if (method === "OPTIONS") return response.writeHead(204).end();
     let session = url.searchParams.get("session");
     if (this.hasSessions && url.pathname === this.stream.pathname) {
       if (!url.searchParams.has("cookieCheck"))

@@ -4,13 +4,12 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { cp, mkdir, mkdtemp, readFile, readdir, rm } from "node:fs/promises";
-import { createServer } from "node:http";
 import { tmpdir } from "node:os";
-import { basename, extname, join } from "node:path";
+import { basename, join } from "node:path";
 import { chromium } from "playwright-core";
+import { begin, serve } from "../../testing/browser/http.mjs";
 import { pack, push } from "../packed.mjs";
 
-const TYPES = { ".html": "text/html", ".js": "text/javascript", ".mjs": "text/javascript" };
 const PACKAGES = ["@espalier/client", "@espalier/hls.js"];
 /** What both pages show. No session is open, because the viewer has not agreed to one. */
 const SHOWN = { isPlayer: true, hasLoaders: true, fromPeers: 0, session: false };
@@ -66,21 +65,14 @@ async function checkSourceMaps(name) {
   }
 }
 
-/** Serves the files of the project until the test ends. */
-async function serve() {
-  const server = createServer((request, response) => {
-    const path = new URL(request.url, "http://localhost").pathname;
-    readFile(join(project, path)).then(
-      (body) => response.writeHead(200, { "Content-Type": TYPES[extname(path)] }).end(body),
-      () => response.writeHead(404).end(),
-    );
-  });
-  await new Promise((resolve) => server.listen(0, "127.0.0.1", resolve));
-  return server;
+/** Answers a request with a file of the project. */
+async function answer(request, response) {
+  const path = new URL(request.url, "http://localhost").pathname;
+  response.end(begin(response, path, await readFile(join(project, path))));
 }
 
 async function openPages() {
-  const server = await serve();
+  const server = await serve(answer, { host: "127.0.0.1" });
   const browser = await chromium.launch({
     executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium",
     args: ["--no-sandbox"],
@@ -91,7 +83,7 @@ async function openPages() {
       const page = await browser.newPage();
       const problems = [];
       page.on("pageerror", (error) => problems.push(error));
-      await page.goto(`http://127.0.0.1:${server.address().port}/${path}`);
+      await page.goto(`${server.uri}/${path}`);
       const shown = await page
         .waitForFunction(() => document.body?.textContent.trim(), undefined, { timeout: 60_000 })
         .catch((error) => {
@@ -102,7 +94,7 @@ async function openPages() {
     }
   } finally {
     await browser.close();
-    server.close();
+    server.end();
   }
 }
 

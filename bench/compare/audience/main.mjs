@@ -1,7 +1,7 @@
 // Lets native viewers watch on real lines, with Espalier and with the CDN alone. See ../README.md.
 import { parseArgs } from "node:util";
 import { enter } from "../../../testing/browser/namespaces.mjs";
-import { makeHub } from "../lib/home.mjs";
+import { makePublicHub } from "../../../testing/browser/network.mjs";
 import { cell } from "../lib/table.mjs";
 import { figuresOf } from "./figures.mjs";
 import { run } from "./run.mjs";
@@ -37,7 +37,7 @@ function options() {
 }
 
 async function measure({ scenes, system: systems, runs, seed, browsers = 0, learn }) {
-  await makeHub();
+  await makePublicHub();
   const rows = [];
   let titles;
   for (const name of scenes)

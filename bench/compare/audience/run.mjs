@@ -7,9 +7,9 @@ import { fileURLToPath } from "node:url";
 import { run as execute } from "../../../testing/browser/namespaces.mjs";
 import { Orchestrator, stun } from "../../../testing/browser/orchestrator.mjs";
 import { Program } from "../../../testing/browser/processes.mjs";
-import { HUB, Home } from "../lib/home.mjs";
+import { PUBLIC_HUB, Home } from "../../../testing/browser/network.mjs";
 import { PROGRAMS } from "../lib/origin.mjs";
-import { Router } from "./router.mjs";
+import { Router } from "../../../testing/browser/router.mjs";
 import { Dice, visitsOf } from "./scenes.mjs";
 import { Stream, encode } from "./stream.mjs";
 
@@ -29,8 +29,8 @@ async function limitOrigin(playlist, mbps, endings) {
 
 /** Starts a node with one channel. Returns the command of a viewer's peer. */
 async function startNode(folder, playlist, settings, endings) {
-  const node = await Orchestrator.create(folder, HUB, {
-    settings: `${await stun(HUB)}\n${settings}`,
+  const node = await Orchestrator.create(folder, PUBLIC_HUB, {
+    settings: `${await stun(PUBLIC_HUB)}\n${settings}`,
     programs: PROGRAMS,
   });
   endings.push(() => node.program.kill());
@@ -66,7 +66,7 @@ export async function run(scene, seed, withEspalier) {
     const folder = await mkdtemp(join(tmpdir(), "espalier-audience-"));
     endings.unshift(() => rm(folder, { recursive: true, force: true }));
     if (scene.browsers) await encode(folder, 6 / scene.scale, scene.seconds + 180);
-    await stream.start(HUB, 6 / scene.scale, scene.isMixed && new Dice(seed, "sizes"));
+    await stream.start(PUBLIC_HUB, 6 / scene.scale, scene.isMixed && new Dice(seed, "sizes"));
     const capacity = (scene.originCopies * 6) / scene.scale;
     if (capacity) await limitOrigin(stream.playlist, capacity, endings);
     const settings = capacity && !scene.learn ? `limits.origin_capacity_mbps = ${capacity}` : "";

@@ -2,7 +2,7 @@
 import { createServer } from "node:net";
 import { Program } from "../../../testing/browser/processes.mjs";
 import { quantile } from "./figures.mjs";
-import { HUB } from "./home.mjs";
+import { PUBLIC_HUB } from "../../../testing/browser/network.mjs";
 import { SEGMENT_SECONDS } from "./origin.mjs";
 
 const PINGS_PER_SECOND = 10;
@@ -37,7 +37,7 @@ function watchQueue(home, { up }) {
 export async function ping(home, line, seconds) {
   const queue = watchQueue(home, line);
   const interval = String(1 / PINGS_PER_SECOND);
-  const command = home.command("ping", "-n", "-i", interval, "-w", String(seconds), HUB);
+  const command = home.command("ping", "-n", "-i", interval, "-w", String(seconds), PUBLIC_HUB);
   const trips = [];
   const pings = new Program(command[0], command.slice(1));
   pings.child.stdout.on("data", (text) => {
@@ -76,8 +76,8 @@ export async function upload(home, { up }, share = 0.75) {
     );
     socket.on("error", () => socket.destroy());
   });
-  await new Promise((resolve) => sink.listen(0, HUB, resolve));
-  const send = `exec cat /dev/zero > /dev/tcp/${HUB}/${sink.address().port}`;
+  await new Promise((resolve) => sink.listen(0, PUBLIC_HUB, resolve));
+  const send = `exec cat /dev/zero > /dev/tcp/${PUBLIC_HUB}/${sink.address().port}`;
   const command = home.command("bash", "-c", send);
   began = performance.now();
   const sender = new Program(command[0], command.slice(1));

@@ -2,7 +2,7 @@
 // has a browser behind its own home connection.
 import { fileURLToPath } from "node:url";
 import puppeteer from "puppeteer-core";
-import { Home } from "./home.mjs";
+import { Home } from "../../../testing/browser/network.mjs";
 
 export const CHROMIUM = process.env.CHROMIUM ?? "/usr/bin/chromium";
 const AT_HOME = fileURLToPath(new URL("chromium-at-home.sh", import.meta.url));

@@ -9,18 +9,14 @@ import { LIGHT, Origin } from "../origin.mjs";
 import { player, playOn } from "../players.mjs";
 import { PROGRAMS, until } from "../processes.mjs";
 
-const FAR_LINE = new URL("../../../bench/compare/lib/far-line.py", import.meta.url).pathname;
 const LISTED = "Group Id,Subnets,P2P\nOslo,10.91.0.0/16 10.92.0.0/16,On\nBern,10.93.0.0/16,On\n";
 const ADDED = "Oslo,10.94.0.0/24,On\nVPN,10.95.0.0/24,Off\n";
 const SECONDS = 60;
 
 /** Returns a computer at home, whose tunnel adds 40 ms to a round trip. */
 async function tunnel(stage, host) {
-  const [line, device] = [new Line(), `tunnel${host}`];
-  line.connect = async () => {
-    await stage.start("python3", [FAR_LINE, `${device}-end`, device, "20", "0"]).announced("LINE");
-    await run(`ip link set ${device}-end name uplink netns ${line.pid}`);
-  };
+  const line = new Line({ ms: 80, lost: 0 });
+  const device = `tunnel${host}`;
   await line.create(device, `10.95.0.${host}/24`, "10.95.0.1");
   await run(`ip route add 10.95.0.${host} dev ${device}`);
   return line;

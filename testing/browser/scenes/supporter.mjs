@@ -1,13 +1,25 @@
 // A supporter opens a port at its router, waits for the show, and feeds browsers behind hard NATs.
 import assert from "node:assert/strict";
 import { join } from "node:path";
-import { home } from "../homes.mjs";
 import { HUB } from "../network.mjs";
 import { stun } from "../orchestrator.mjs";
 import { flawless, player, playOn, statistics } from "../players.mjs";
 import { PROGRAMS, until } from "../processes.mjs";
+import { Router } from "../router.mjs";
 
 const [SYMMETRIC, NO_UDP] = [3, 4];
+
+/** Returns a device behind a symmetric NAT, whose router `maps` ports with this protocol. */
+async function home(stage, { blocksUdp = false, maps, claims }) {
+  const router = new Router();
+  stage.lines.push(router);
+  // miniupnpd refuses private and reserved addresses. Nothing leaves the scenes' namespace.
+  await router.open({ subnet: `11.0.${router.number}`, nat: "symmetric", blocksUdp });
+  const device = await router.addDevice();
+  await device.prepareBrowser(stage.directory);
+  if (maps) await router.offerMappings(maps, await stage.folder(), claims);
+  return Object.assign(device, { router });
+}
 
 function support(stage, device, name = stage.watched) {
   const [peer, link] = [join(PROGRAMS, "espalier-peer"), `${stage.endpoint}/watch/${name}`];
@@ -21,16 +33,16 @@ async function mapsAndUnmaps(stage, maps) {
   const device = await home(stage, { maps });
   const peer = support(stage, device);
   await says(peer, /reachable at 11\./);
-  assert.equal(await device.mappings(), 2, maps);
+  assert.equal(await device.router.mappings(), 2, maps);
   await peer.end();
-  assert.equal(await device.mappings(), 0, maps);
+  assert.equal(await device.router.mappings(), 0, maps);
 }
 
 async function noticesSecondNat(stage) {
   const device = await home(stage, { maps: "PCP", claims: "11.1.1.1" });
   const peer = support(stage, device);
   await says(peer, /behind another NAT[^]*no open port/);
-  assert.equal(await device.mappings(), 0);
+  assert.equal(await device.router.mappings(), 0);
   await peer.end();
 }
 
@@ -74,5 +86,5 @@ export default async function supporter(outside, say) {
   say(await says(peer, /Sending .* to 2 viewers.*/));
   await peer.end();
   assert.match(peer.log, /You have given [1-9]/);
-  assert.equal(await device.mappings(), 0);
+  assert.equal(await device.router.mappings(), 0);
 }

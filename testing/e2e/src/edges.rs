@@ -4,14 +4,15 @@
 //! can tell what the tree changes for those who have nothing to do with it.
 
 use std::collections::{BTreeMap, HashMap};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use axum::body::Body;
 use axum::extract::State;
-use axum::http::{HeaderMap, Response, Uri, header};
-use tokio::net::TcpListener;
+use axum::http::{HeaderMap, StatusCode, Uri, header};
+use axum::response::{IntoResponse, Response};
+use espalier_test_origin::{file, serve};
 use tokio::runtime::{Builder, Runtime};
 
 /// Duration of a segment.
@@ -62,7 +63,7 @@ struct Shared {
 
 /// The server of both edges. It ends when this value is dropped.
 pub struct Edges {
-    address: String,
+    address: SocketAddr,
     shared: Arc<Shared>,
     _server: Runtime,
 }
@@ -71,11 +72,9 @@ impl Edges {
     /// Starts to serve these origins.
     ///
     /// # Errors
-    /// When no port is free.
+    /// When the server's thread cannot be started.
     pub fn start(origins: impl IntoIterator<Item = (&'static str, Habits)>) -> Result<Self> {
         let server = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-        let listener = server.block_on(TcpListener::bind("127.0.0.1:0"))?;
-        let address = listener.local_addr()?.to_string();
         let shared = Arc::new(Shared {
             origins: origins.into_iter().collect(),
             started: Instant::now(),
@@ -83,7 +82,7 @@ impl Edges {
             cache: Mutex::default(),
         });
         let router = axum::Router::new().fallback(answer).with_state(Arc::clone(&shared));
-        server.spawn(axum::serve(listener, router).into_future());
+        let address = server.block_on(serve(router));
         Ok(Self { address, shared, _server: server })
     }
 
@@ -103,17 +102,12 @@ fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-async fn answer(shared: State<Arc<Shared>>, uri: Uri, headers: HeaderMap) -> Response<Body> {
-    let (status, mut body) = shared.cached(&uri.to_string());
-    let mut response = Response::builder().status(status).header(header::CONNECTION, "close");
-    let range = headers.get(header::RANGE).and_then(|it| parse_range(it.to_str().ok()?));
-    if let (200, Some((from, to))) = (status, range) {
-        let to = to.unwrap_or(usize::MAX).min(body.len().saturating_sub(1));
-        let sent = format!("bytes {from}-{to}/{}", body.len());
-        response = response.status(206).header(header::CONTENT_RANGE, sent);
-        body = body.get(from..=to).unwrap_or_default().to_vec();
-    }
-    response.body(body.into()).expect("invariant: the status and the headers are valid")
+async fn answer(shared: State<Arc<Shared>>, uri: Uri, headers: HeaderMap) -> Response {
+    let response = match shared.cached(&uri.to_string()) {
+        (200, body) => file(body, &headers),
+        _ => StatusCode::NOT_FOUND.into_response(),
+    };
+    ([(header::CONNECTION, "close")], response).into_response()
 }
 
 impl Shared {
@@ -183,10 +177,4 @@ fn playlist(run: u64, complete: u64) -> String {
     let head = format!("#EXTM3U\n#EXT-X-TARGETDURATION:1\n#EXT-X-MEDIA-SEQUENCE:{first}\n");
     let segments = (first..complete).map(|n| format!("#EXTINF:1.0,\n{run}-{n}.ts\n"));
     head + &segments.collect::<String>()
-}
-
-/// Parses `bytes=<first>-[<last>]`.
-fn parse_range(text: &str) -> Option<(usize, Option<usize>)> {
-    let (first, last) = text.strip_prefix("bytes=")?.split_once('-')?;
-    Some((first.parse().ok()?, last.parse().ok()))
 }

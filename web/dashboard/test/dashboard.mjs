@@ -12,13 +12,15 @@
 // Everything else is the product.
 import assert from "node:assert/strict";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
-import { createServer } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { serve } from "../../../testing/browser/http.mjs";
+import { Orchestrator } from "../../../testing/browser/orchestrator.mjs";
+import { DEADLINE, until } from "../../../testing/browser/processes.mjs";
 import { database, locality } from "./addresses.mjs";
 import { frames } from "./frames.mjs";
 import { Peers, api } from "./peers.mjs";
-import { DEADLINE, launch, open, scene, start, until } from "./stage.mjs";
+import { launch, open, scene } from "./stage.mjs";
 import { streamersView } from "./streams.mjs";
 
 /**
@@ -32,20 +34,20 @@ const FRAMES = 30;
 const news = "channels/news";
 
 /** Serves an endless live stream with real playlists and dummy segments. */
-const origin = createServer((request, response) => {
+function live(request, response) {
   if (request.url?.endsWith(".ts")) return response.end(Buffer.alloc(25_000, 0x47));
   const newest = Math.floor(Date.now() / 2_000);
   const segments = [3, 2, 1, 0].map((back) => `#EXTINF:2.0,\n${newest - back}.ts\n`).join("");
   response.end(`#EXTM3U\n#EXT-X-VERSION:3\n#EXT-X-TARGETDURATION:2\n#EXT-X-MEDIA-SEQUENCE:${newest - 3}\n${segments}`);
-}).listen(0, "127.0.0.1");
-const originUri = () => `http://127.0.0.1:${origin.address().port}/live.m3u8`;
+}
+const origin = await serve(live, { host: "127.0.0.1" });
+const originUri = `${origin.uri}/live.m3u8`;
 
 const directory = await mkdtemp(join(tmpdir(), "espalier-dashboard-"));
-const config = join(directory, "node.toml");
-await writeFile(join(directory, "asn.mmdb"), database());
-await writeFile(config, `data_dir = "data"\nlisten = "127.0.0.1:0"\n${locality("asn.mmdb")}`);
-const node = await start("espalier-orchestrator", ["--config", config, "--log-level", "warn"], [/^ESPALIER_ENDPOINT=(.*)/, /^ESPALIER_TOKEN=(.*)/]);
-const [endpoint, token] = node.said;
+const networks = join(directory, "asn.mmdb");
+await writeFile(networks, database());
+const node = await Orchestrator.create(directory, "127.0.0.1", { settings: locality(networks) });
+const { endpoint, token } = node;
 const calls = api(endpoint, token);
 const browser = await launch();
 const peers = new Peers(endpoint);
@@ -107,7 +109,7 @@ try {
   await scene("a channel is created, and its tree matches the API while it grows", async () => {
     await page.click("#create");
     await page.fill('[name="id"]', "news");
-    await page.fill('[name="origin"]', originUri());
+    await page.fill('[name="origin"]', originUri);
     await picture("new-channel");
     await press("Create");
     await until("tracks", async () => (await channel()).tracks.length > 0);
@@ -159,7 +161,7 @@ try {
 
   await scene("channels that others create and delete appear and disappear", async () => {
     const listed = (names) => page.waitForFunction((all) => [...document.querySelector("#channel").options].map((it) => it.text).join() === all, names);
-    await calls.channels.createChannel({ channelId: "sport", channel: { originUri: originUri() } });
+    await calls.channels.createChannel({ channelId: "sport", channel: { originUri: originUri } });
     await listed("news,sport");
     await calls.channels.deleteChannel({ name: "channels/sport" });
     await listed("news");
@@ -307,7 +309,7 @@ try {
 } finally {
   await browser.close();
   peers.end();
-  origin.close();
-  await node.stop();
+  origin.end();
+  await node.program.end();
   await rm(directory, { recursive: true });
 }

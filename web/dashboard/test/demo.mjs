@@ -5,14 +5,17 @@
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
+import { PROGRAMS, Program, until } from "../../../testing/browser/processes.mjs";
 import { api } from "./peers.mjs";
-import { launch, open, scene, start, until } from "./stage.mjs";
+import { launch, open, scene } from "./stage.mjs";
 
 const exec = promisify(execFile);
 const PEERS = 12;
 const words = ["demo", "--headless", "--nodes", "3", "--peers", String(PEERS), "--duration", "20m"];
-const demo = await start("espalier", words, [/dashboard: (\S+)/, /peers (are attached)/]);
-const link = new URL(demo.said[0]);
+const demo = new Program(`${PROGRAMS}/espalier`, words);
+await until("the demo's peers are attached", () => demo.log.includes("peers are attached") || !demo.running);
+assert.ok(demo.running, demo.log);
+const link = new URL(/dashboard: (\S+)/.exec(demo.log)[1]);
 const calls = api(link.origin, new URLSearchParams(link.hash.slice(1)).get("token"));
 const browser = await launch();
 
@@ -88,5 +91,5 @@ try {
   assert.deepEqual(problems(), []);
 } finally {
   await browser.close();
-  await demo.stop();
+  await demo.end();
 }

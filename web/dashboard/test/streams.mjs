@@ -1,9 +1,11 @@
 // The streamer's view, at a node with a website.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { readFile, writeFile } from "node:fs/promises";
+import { readFile } from "node:fs/promises";
 import axe from "axe-core";
-import { open, programs, start, until } from "./stage.mjs";
+import { Orchestrator } from "../../../testing/browser/orchestrator.mjs";
+import { PROGRAMS, until } from "../../../testing/browser/processes.mjs";
+import { open } from "./stage.mjs";
 
 async function isAccessible(page) {
   await page.evaluate(axe.source);
@@ -13,15 +15,15 @@ async function isAccessible(page) {
 }
 
 export async function streamersView(browser, folder) {
-  execFileSync(`${programs}/espalier`, ["setup", "tv.localhost", "--files", folder], { stdio: "pipe" });
-  await writeFile(`${folder}/node.toml`, 'data_dir = "data"\nlisten = "127.0.0.1:0"\nadmin_listen = "127.0.0.2:0"\nwebsite = "."\n[limits]\norigin_capacity_mbps = 100\n');
-  const node = await start("espalier-orchestrator", ["--config", `${folder}/node.toml`], [/ESPALIER_ENDPOINT=(\S+)/]);
+  execFileSync(`${PROGRAMS}/espalier`, ["setup", "tv.localhost", "--files", folder], { stdio: "pipe" });
+  const settings = `website = "${folder}"\nlimits.origin_capacity_mbps = 100`;
+  const node = await Orchestrator.create(folder, "127.0.0.1", { settings });
   try {
     const { page, picture } = await open(browser);
     const stored = (name) => readFile(`${folder}/${name}`, "utf8");
     const click = (name, within = page) => within.getByRole("button", { name, exact: true }).click();
     const [dialog, key] = [page.locator("dialog"), await stored("stream.key")];
-    await page.goto(`${node.said[0]}/dashboard#token=${(await stored("data/admin.token")).trim()}`);
+    await page.goto(`${node.endpoint}/dashboard#token=${node.token}`);
     await page.getByText("Off the air").waitFor();
     assert.equal(await page.locator("[data-part=stream_key]").inputValue(), `stream?user=obs&pass=${key}`);
 
@@ -46,6 +48,6 @@ export async function streamersView(browser, folder) {
     await page.locator("#canvas").waitFor();
     await page.close();
   } finally {
-    await node.stop();
+    await node.program.end();
   }
 }

@@ -1,7 +1,7 @@
 // Native viewers. They have no player, but share like the others.
 import { join } from "node:path";
 import { Program } from "../../../../testing/browser/processes.mjs";
-import { Home } from "../../lib/home.mjs";
+import { Home } from "../../../../testing/browser/network.mjs";
 import { PROGRAMS } from "../../lib/origin.mjs";
 
 export class Natives {

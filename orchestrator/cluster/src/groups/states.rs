@@ -1,4 +1,4 @@
-//! Implements [`Replica`] for the states of `orchestrator/core`.
+//! Implements [`Replica`] for the states of `orchestrator/state`.
 //!
 //! An answer contains the outcomes of the entry's operations ([`encode_outcomes`]). An entry that
 //! cannot be decoded is damaged or comes from a newer release. It stops the group on this node,

@@ -1,6 +1,6 @@
 """Joins two TUN devices like a long line that loses packets. Not every kernel has netem.
 
-    far-line.py HOME_DEVICE HUB_DEVICE DELAY_MS LOSS [--wifi]
+    far_line.py HOME_DEVICE HUB_DEVICE DELAY_MS LOSS [--wifi]
 
 Each packet waits for DELAY_MS. Of those from the home, the share LOSS is dropped.
 With --wifi, a round trip takes 3 ms more in the median, and 20 ms at the 90th percentile. The order is kept.
