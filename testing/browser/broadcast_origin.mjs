@@ -18,7 +18,7 @@ const KEYFRAMES = [0, 1.6, 4.2, 6, 8.4];
 /** Encodes a source, and returns its video and its audio. */
 async function encode(folder, name, picture, seconds) {
   const times = Array.from({ length: seconds / 10 }, (_, ten) =>
-    KEYFRAMES.map((it) => it + ten * 10),
+    KEYFRAMES.map((second) => second + ten * 10),
   );
   await run(
     `ffmpeg -v error -f lavfi -i ${picture}:r=15 -f lavfi -i sine=r=48000 -t ${seconds} -pix_fmt yuv420p -c:v libx264 -preset ultrafast ` +
@@ -80,7 +80,10 @@ export class BroadcastOrigin {
     const sets = this.sources[name].map(({ kind, tag, scale, segments }) => {
       const at = (ticks) => zero + ticks / scale;
       const listed = segments.filter(
-        (it) => at(it.end) > start + 0.1 && at(it.t) < end - 0.1 && at(it.end) <= this.seconds,
+        (segment) =>
+          at(segment.end) > start + 0.1 &&
+          at(segment.t) < end - 0.1 &&
+          at(segment.end) <= this.seconds,
       );
       return (
         listed.length > 0 &&
@@ -103,7 +106,7 @@ export class BroadcastOrigin {
     if (name === "live.mpd")
       return response.end(`<MPD xmlns="urn:mpeg:dash:schema:mpd:2011" profiles="urn:mpeg:dash:profile:isoff-live:2011" type="dynamic"
         availabilityStartTime="${date(this.zero)}" publishTime="${date(Date.now())}" minimumUpdatePeriod="PT2S" minBufferTime="PT2S"
-        timeShiftBufferDepth="PT30S" suggestedPresentationDelay="PT9S">${PERIODS.map((it) => this.#period(channel, it)).join("")}
+        timeShiftBufferDepth="PT30S" suggestedPresentationDelay="PT9S">${PERIODS.map((period) => this.#period(channel, period)).join("")}
         <UTCTiming schemeIdUri="urn:mpeg:dash:utc:http-iso:2014" value="${this.hosts.tv}/time"/></MPD>`);
     const body = begin(response, name, await this.file(name));
     if (headers["x-peer-id"] !== "signer" && name.endsWith(".m4s"))

@@ -54,7 +54,8 @@ export class Machine {
   }
 
   async #startAuthority(home, trusted) {
-    const [certificate, privateKey] = [`${trusted}/acme.crt`, `${home}/acme.key`];
+    const certificate = `${trusted}/acme.crt`;
+    const privateKey = `${home}/acme.key`;
     await run(
       `openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=acme -addext subjectAltName=IP:${HUB} -keyout ${privateKey} -out ${certificate}`,
     );

@@ -148,7 +148,8 @@ export async function honest(stage, say, origin = stage.origin, names = [stage.w
   const agree = async () => {
     const channel = await stage.cli("channel", "get", stage.watched, "--format", "json");
     const { bytes_from_cdn: cdn, bytes_from_peers: peers } = JSON.parse(channel).audience;
-    const [all, carried] = [cdn + peers, names.reduce(count, 0)];
+    const all = cdn + peers;
+    const carried = names.reduce(count, 0);
     const [said, counted] = [cdn, carried].map((bytes) => (100 * (1 - bytes / all)).toFixed(1));
     const words = `offload ${said} % by the API, ${counted} % by the origin`;
     if (!(Math.abs(said - counted) <= 2)) throw new Error(words);

@@ -43,7 +43,9 @@ export const says = (tab, words) =>
 /** Waits until a picture of this height moves. */
 export function shows(tab, height) {
   const look = () =>
-    tab.locator("#video").evaluate((it) => [it.videoHeight, it.currentTime, it.readyState]);
+    tab
+      .locator("#video")
+      .evaluate((element) => [element.videoHeight, element.currentTime, element.readyState]);
   let before;
   return until("the picture moves", async () => {
     const [shown, time, state] = await look();
@@ -57,7 +59,7 @@ export function shows(tab, height) {
 export async function share(tabs) {
   const megabytes = async () => {
     const texts = await Promise.all(tabs.map((tab) => text(tab, "from-peers")));
-    return texts.reduce((sum, it) => sum + (it.includes("MB") ? parseFloat(it) : 0), 0);
+    return texts.reduce((sum, text) => sum + (text.includes("MB") ? parseFloat(text) : 0), 0);
   };
   const before = await megabytes();
   await until("the pages share", async () => (await megabytes()) >= before + 2);

@@ -315,7 +315,8 @@ fn make_vectors() -> Value {
         vector(name, signed.payload(), signed.signature(), &key_id)
     };
     let object = sign(Statement::Object(descriptor(CHUNK_SIZE + 1)));
-    let (payload, signature) = (object.payload().to_vec(), *object.signature());
+    let payload = object.payload().to_vec();
+    let signature = *object.signature();
     let flipped = |bytes: &[u8], at: usize| {
         let mut bytes = bytes.to_vec();
         bytes[at] ^= 0x80;

@@ -45,7 +45,7 @@ fn a_delta_update_is_completed_from_the_last_playlist() {
     let merged = read(&late, Some(&known)).expect("it can be completed");
     let names = |playlist: &MediaPlaylist| {
         let segments = playlist.segments.iter();
-        let names = segments.map(|it| (it.sequence, it.uri.clone()));
+        let names = segments.map(|segment| (segment.sequence, segment.uri.clone()));
         names.collect::<Vec<_>>()
     };
     assert_eq!(names(&merged.playlist), names(&whole(&next)));
@@ -143,7 +143,8 @@ mod properties {
         }
 
         fn text(&self, before: Option<&Self>) -> String {
-            let is_new = before.is_none_or(|it| (it.key, it.init) != (self.key, self.init));
+            let is_new = before
+                .is_none_or(|previous| (previous.key, previous.init) != (self.key, self.init));
             let state = if is_new { self.state() } else { String::new() };
             format!("{state}{}{}.m4s\n", self.lines, self.number)
         }
@@ -166,7 +167,7 @@ mod properties {
 
     /// Returns the playlist of these segments.
     fn text(listed: &[Listed], discontinuities: u64) -> String {
-        let first = listed.first().map_or(0, |it| it.number);
+        let first = listed.first().map_or(0, |segment| segment.number);
         let mut text = format!(
             "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-MEDIA-SEQUENCE:{first}\n\
              #EXT-X-DISCONTINUITY-SEQUENCE:{discontinuities}\n#for all\n"
@@ -197,7 +198,7 @@ mod properties {
             let at = |end: usize| {
                 let end = end.min(segments.len());
                 let begin = end.saturating_sub(window);
-                let gone = segments[..begin].iter().map(|it| it.lines.matches("#EXT-X-DISCONTINUITY").count());
+                let gone = segments[..begin].iter().map(|segment| segment.lines.matches("#EXT-X-DISCONTINUITY").count());
                 text(&segments[begin..end], gone.sum::<usize>() as u64)
             };
             let mut end = window;
@@ -228,7 +229,7 @@ mod properties {
             );
             let known = whole(&playlist(known..known + 9, "", "a"));
             if let Ok(update) = read(&text, Some(&known)) {
-                let numbers = update.playlist.segments.iter().map(|it| it.sequence);
+                let numbers = update.playlist.segments.iter().map(|segment| segment.sequence);
                 prop_assert!(numbers.eq(first..first + skipped + listed));
             }
         }

@@ -77,8 +77,14 @@ pub fn router() -> Router {
     };
     Router::new()
         .route("/dashboard", get(async |headers: HeaderMap| DASHBOARD.page(&headers)))
-        .route("/rehearsal", get(async |it: HeaderMap| PLAYER.asset("rehearsal.html", &it)))
-        .route("/self-test", get(async |it: HeaderMap| PLAYER.asset("self-test.html", &it)))
+        .route(
+            "/rehearsal",
+            get(async |headers: HeaderMap| PLAYER.asset("rehearsal.html", &headers)),
+        )
+        .route(
+            "/self-test",
+            get(async |headers: HeaderMap| PLAYER.asset("self-test.html", &headers)),
+        )
         .route("/assets/{*path}", assets(&DASHBOARD))
         .route("/player/assets/{*path}", assets(&PLAYER))
         .route("/espalier.js", script(SCRIPT))
@@ -124,7 +130,8 @@ impl Pages {
 
     /// Returns the content of a file.
     pub fn text(&self, path: &str) -> String {
-        let file = self.files.iter().find(|it| it.0 == path).and_then(|it| plain(it.1).ok());
+        let file =
+            self.files.iter().find(|file| file.0 == path).and_then(|file| plain(file.1).ok());
         String::from_utf8_lossy(&file.unwrap_or_default()).into_owned()
     }
 
@@ -229,8 +236,8 @@ mod tests {
             let page = String::from_utf8(plain(page).unwrap().into()).unwrap();
             let loaded: Vec<&str> = page
                 .split('"')
-                .filter_map(|it| it.strip_prefix(prefix))
-                .filter(|it| it.starts_with("assets/"))
+                .filter_map(|text| text.strip_prefix(prefix))
+                .filter(|name| name.starts_with("assets/"))
                 .collect();
             assert!(loaded.len() >= 2, "{page}");
             for path in loaded {

@@ -109,9 +109,9 @@ impl Event {
     /// Returns what a holder of these rights may see of the event, if one of the patterns matches its
     /// type or there is none.
     pub(crate) fn seen_by(mut self, grant: &Grant, types: &[String]) -> Option<Self> {
-        let wanted = types.is_empty() || types.iter().any(|it| matches(it, &self.kind));
+        let wanted = types.is_empty() || types.iter().any(|pattern| matches(pattern, &self.kind));
         let audits = grant.can.contains(&Scope::AuthRead);
-        let is_own = grant.customer.as_ref().map(|it| *it == self.customer);
+        let is_own = grant.customer.as_ref().map(|customer| *customer == self.customer);
         let may = match self.channel.parse::<ChannelId>() {
             Ok(channel) => grant.can.contains(&Scope::ChannelsRead) && grant.reaches(&channel),
             Err(_none) => audits && (is_own.is_some() || grant.channels.is_empty()),
@@ -132,7 +132,7 @@ mod tests {
     fn grant(can: &[Scope], channels: &[&str], customer: Option<&str>) -> Grant {
         Grant {
             can: can.iter().copied().collect(),
-            channels: channels.iter().map(|it| (*it).to_owned()).collect(),
+            channels: channels.iter().map(|channel| (*channel).to_owned()).collect(),
             customer: customer.map(str::to_owned),
         }
     }
@@ -154,11 +154,11 @@ mod tests {
             (grant(&both, &["sport-*"], Some("sport")), [Some(""), Some("sport/app"), None]),
             (grant(&both, &["sport-*"], Some("other")), [None, None, None]),
         ] {
-            let seen = events.clone().map(|it| Some(it.seen_by(&grant, &[])?.api_token));
+            let seen = events.clone().map(|event| Some(event.seen_by(&grant, &[])?.api_token));
             assert_eq!(seen.each_ref().map(Option::as_deref), expect, "{grant:?}");
         }
         let types = ["node.*".to_owned()];
-        let seen = events.map(|it| it.seen_by(&Grant::all(), &types).is_some());
+        let seen = events.map(|event| event.seen_by(&Grant::all(), &types).is_some());
         assert_eq!(seen, [false, false, true]);
     }
 

@@ -55,7 +55,7 @@ pub async fn elsewhere_in<T: Clone + Message>(
     let this = ownership.this();
     let anywhere = !is_forwarded(request);
     let mut owner = ownership.owner(shard);
-    let known = owner.wait_for(|owner| owner.is_some_and(|it| anywhere || it == this));
+    let known = owner.wait_for(|owner| owner.is_some_and(|node| anywhere || node == this));
     let owner = match tokio::time::timeout(ownership.timing().new_owner(), known).await {
         Ok(Ok(owner)) => owner.ok_or(HandleError::NoOwner)?,
         Ok(Err(_)) | Err(_) => return Err(HandleError::NoOwner.into()),

@@ -80,7 +80,8 @@ impl Sender {
         let mut position = self.stored.position;
         loop {
             self.registry.event_after(position).await;
-            let (grant, types) = (&self.webhook.grant, &self.webhook.types);
+            let grant = &self.webhook.grant;
+            let types = &self.webhook.types;
             let page = self.registry.events(position, DELIVERED_AT_ONCE, grant, types);
             if page.lost > 0 {
                 let webhook = self.webhook.key();

@@ -71,7 +71,7 @@ impl Attendance {
     }
 
     pub(crate) fn devices(&self) -> u32 {
-        self.here() + self.nodes.values().map(|it| it.1).sum::<u32>()
+        self.here() + self.nodes.values().map(|node| node.1).sum::<u32>()
     }
 
     pub(super) fn add(&mut self, peer: u64, new: Observation) {
@@ -125,7 +125,7 @@ fn has_room<K: Ord, V>(map: &BTreeMap<K, V>, key: &K, most: usize) -> bool {
 fn join<V: Copy>(known: &mut BTreeMap<u64, V>, new: BTreeMap<u64, V>, best: fn(V, V) -> V) {
     for (peer, value) in new {
         if has_room(known, &peer, MAX_NEIGHBOURS) {
-            known.entry(peer).and_modify(|it| *it = best(*it, value)).or_insert(value);
+            known.entry(peer).and_modify(|before| *before = best(*before, value)).or_insert(value);
         }
     }
 }

@@ -15,23 +15,30 @@ const STALLED_PART: u64 = 100;
 
 impl<'a> Network<'a> {
     pub(super) fn findings(&self, bitrate_bps: u64) -> Vec<RehearsalFinding> {
-        let inside = self.floors.keys().filter(|it| it.subnet.is_some());
-        let nearest_ms = inside.filter_map(|it| self.round_trip_ms(it)).min();
-        let vpns: BTreeMap<_, _> =
-            self.floors.keys().filter_map(|it| Some((*it, self.vpn(*it, nearest_ms)?))).collect();
-        let pairs =
-            self.reach.keys().filter(|it| !vpns.contains_key(&it.0) && !vpns.contains_key(&it.1));
+        let inside = self.floors.keys().filter(|floor| floor.subnet.is_some());
+        let nearest_ms = inside.filter_map(|floor| self.round_trip_ms(floor)).min();
+        let vpns: BTreeMap<_, _> = self
+            .floors
+            .keys()
+            .filter_map(|floor| Some((*floor, self.vpn(*floor, nearest_ms)?)))
+            .collect();
+        let pairs = self
+            .reach
+            .keys()
+            .filter(|pair| !vpns.contains_key(&pair.0) && !vpns.contains_key(&pair.1));
         let floors = self
             .floors
             .keys()
-            .filter_map(|it| vpns.get(it).cloned().or_else(|| self.unlisted(*it)));
-        let sites =
-            self.sites.keys().flat_map(|it| [self.exit(*it), self.playback(*it, bitrate_bps)]);
-        sites.flatten().chain(floors).chain(pairs.filter_map(|it| self.blocked(*it))).collect()
+            .filter_map(|floor| vpns.get(floor).cloned().or_else(|| self.unlisted(*floor)));
+        let sites = self
+            .sites
+            .keys()
+            .flat_map(|site| [self.exit(*site), self.playback(*site, bitrate_bps)]);
+        sites.flatten().chain(floors).chain(pairs.filter_map(|pair| self.blocked(*pair))).collect()
     }
 
     fn round_trip_ms(&self, floor: &Floor<'a>) -> Option<u32> {
-        self.floors[floor].iter().filter_map(|it| it.round_trip_ms).min()
+        self.floors[floor].iter().filter_map(|viewer| viewer.round_trip_ms).min()
     }
 
     /// A single failure can have other causes, such as a closed laptop, so it counts only without another pair.
@@ -40,16 +47,18 @@ impl<'a> Network<'a> {
             self.floors[&one].len() + if one == other { 0 } else { self.floors[&other].len() };
         self.reach
             .get(&pair)
-            .is_some_and(|it| it.connected == 0 && it.failed > u32::from(viewers > 2))
+            .is_some_and(|reach| reach.connected == 0 && reach.failed > u32::from(viewers > 2))
     }
 
     /// A distant branch is far from the node too, but its viewers are close to each other.
     fn vpn(&self, floor: Floor<'a>, nearest_ms: Option<u32>) -> Option<RehearsalFinding> {
         let subnet = floor.subnet.filter(|_| !floor.is_off)?;
-        let extra_ms = self.round_trip_ms(&floor).zip(nearest_ms).map_or(0, |it| it.0 - it.1);
-        let (is_far, is_listed) = (extra_ms >= TUNNEL_MS, matches!(floor.site, Site::Named(_)));
+        let extra_ms =
+            self.round_trip_ms(&floor).zip(nearest_ms).map_or(0, |times| times.0 - times.1);
+        let is_far = extra_ms >= TUNNEL_MS;
+        let is_listed = matches!(floor.site, Site::Named(_));
         let further = format!("are {extra_ms} ms further from the node than others");
-        let evidence = match self.reach.get(&(floor, floor)).and_then(|it| it.shortest_ms) {
+        let evidence = match self.reach.get(&(floor, floor)).and_then(|reach| reach.shortest_ms) {
             _ if self.is_blocked((floor, floor)) && (is_far || !is_listed) => {
                 "cannot reach each other".to_owned()
             }
@@ -166,6 +175,6 @@ fn finding(
     problem: String,
     change: impl Into<String>,
 ) -> Option<RehearsalFinding> {
-    let subjects = subjects.iter().map(|it| it.to_string()).collect();
+    let subjects = subjects.iter().map(|subject| subject.to_string()).collect();
     Some(RehearsalFinding { kind: kind.to_owned(), subjects, problem, change: change.into() })
 }

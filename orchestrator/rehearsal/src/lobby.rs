@@ -47,7 +47,7 @@ impl Lobby {
 
     fn hash(&self, text: &str) -> u64 {
         let hash = secret::mac(&self.access.key, &[b"espalier.rehearsal.v1\0", text.as_bytes()]);
-        hash.finalize().into_bytes().iter().fold(0, |sum, it| sum << 8 | u64::from(*it))
+        hash.finalize().into_bytes().iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte))
     }
 
     pub(crate) fn invitation(
@@ -83,7 +83,8 @@ impl Lobby {
             .device
             .parse()
             .map_err(|_| Status::invalid_argument("device is not 16 hexadecimal digits"))?;
-        let (accounts, now) = (self.access.registry.accounts(), unix_ms());
+        let accounts = self.access.registry.accounts();
+        let now = unix_ms();
         let site = accounts.sites_of(&channel.id).and_then(|list| {
             let subnet = list.find(seen?, sent.local_ipv4.into());
             if sent.local_ipv4 == 0 && needs_local_address(list, seen?.to_canonical(), subnet) {
@@ -91,34 +92,34 @@ impl Lobby {
             }
             Some((list.name(subnet?.site)?, subnet?.mode))
         });
-        let run = channel.record.borrow().run.as_ref().filter(|it| now < it.end_ms).cloned();
+        let run = channel.record.borrow().run.as_ref().filter(|run| now < run.end_ms).cloned();
         let mut answer = v1::AttendResponse {
             next_ms: 1_000,
             media_path: format!("/player/generated/{}/", sent.invitation),
-            start_time: run.as_ref().map(|it| timestamp(it.start_ms)),
-            end_time: run.as_ref().map(|it| timestamp(it.end_ms)),
+            start_time: run.as_ref().map(|run| timestamp(run.start_ms)),
+            end_time: run.as_ref().map(|run| timestamp(run.end_ms)),
             bitrate_bps: channel.record.borrow().generated_bps().unwrap_or(0),
-            address: seen.map(|it| it.to_canonical().to_string()).unwrap_or_default(),
-            site: site.map(|it| it.0.to_owned()).unwrap_or_default(),
+            address: seen.map(|address| address.to_canonical().to_string()).unwrap_or_default(),
+            site: site.map(|site| site.0.to_owned()).unwrap_or_default(),
             site_mode: site
-                .map_or(0, |it| espalier_orchestrator_api::services::site_mode(it.1).into()),
+                .map_or(0, |site| espalier_orchestrator_api::services::site_mode(site.1).into()),
             ..Default::default()
         };
         if sent.invitation == SELF_TEST {
-            let mode = site.map_or(SiteMode::Share, |it| it.1);
+            let mode = site.map_or(SiteMode::Share, |site| site.1);
             answer.has_partner = attendance(&channel).ask_for_partner(sent.code, now);
             answer.sessions = self.both_ways(device, sent.code, sent.is_second).into();
-            answer.sessions.retain(|it| {
-                mode == SiteMode::Share || mode == SiteMode::Receive && it.only_receives
+            answer.sessions.retain(|session| {
+                mode == SiteMode::Share || mode == SiteMode::Receive && session.only_receives
             });
         } else if channel.id.as_str() == SELF_TEST {
             let codes = attendance(&channel).offer_partner(now).into_iter();
-            answer.sessions = codes.flat_map(|it| self.both_ways(device, it, true)).collect();
+            answer.sessions = codes.flat_map(|code| self.both_ways(device, code, true)).collect();
         } else {
             answer.next_ms = attendance(&channel).attend(device, now);
             answer.sessions.extend(
-                run.filter(|it| it.start_ms <= now)
-                    .and_then(|it| self.take_part(&channel, &it, sent)),
+                run.filter(|run| run.start_ms <= now)
+                    .and_then(|run| self.take_part(&channel, &run, sent)),
             );
         }
         Ok(answer)
@@ -181,7 +182,7 @@ async fn media(
         return (StatusCode::NOT_FOUND, "no running rehearsal has this file\n").into_response();
     };
     let (status, range) =
-        match requested_range(headers.get(RANGE).and_then(|it| it.to_str().ok()), length) {
+        match requested_range(headers.get(RANGE).and_then(|value| value.to_str().ok()), length) {
             RequestedRange::Whole => (StatusCode::OK, 0..length),
             RequestedRange::Part(range) => (StatusCode::PARTIAL_CONTENT, range),
             RequestedRange::Unsatisfiable => {

@@ -51,9 +51,10 @@ pub(super) struct Network<'a> {
 impl<'a> Network<'a> {
     pub(super) fn new(viewers: &'a BTreeMap<u64, Observation>, list: &'a SiteList) -> Self {
         let mut network = Self { has_list: list.subnets().next().is_some(), ..Self::default() };
-        let (mut sharing, mut floors) = (BTreeMap::<_, usize>::new(), BTreeMap::new());
-        viewers.values().for_each(|it| *sharing.entry(&it.address).or_default() += 1);
-        for (peer, viewer) in viewers.iter().filter(|it| it.1.first_ms.is_some()) {
+        let mut sharing = BTreeMap::<_, usize>::new();
+        let mut floors = BTreeMap::new();
+        viewers.values().for_each(|viewer| *sharing.entry(&viewer.address).or_default() += 1);
+        for (peer, viewer) in viewers.iter().filter(|entry| entry.1.first_ms.is_some()) {
             let floor = Floor::of(viewer, list, sharing[&viewer.address] >= OFFICE);
             network.sites.entry(floor.site).or_default().push(viewer);
             network.floors.entry(floor).or_default().push(viewer);
@@ -80,10 +81,10 @@ impl<'a> Network<'a> {
         let all: Vec<_> = self.sites.values().flatten().copied().collect();
         let mut sites: Vec<_> =
             self.sites.iter().map(|(site, viewers)| figures(*site, viewers)).collect();
-        sites.sort_by_key(|it| Reverse(it.viewers));
+        sites.sort_by_key(|site| Reverse(site.viewers));
         sites.truncate(MAX_ROWS);
         let mut reach: Vec<_> = self.reach.iter().collect();
-        reach.sort_by_key(|it| Reverse(it.1.failed));
+        reach.sort_by_key(|entry| Reverse(entry.1.failed));
         let reach = reach.into_iter().map(|((from, to), &Reach { connected, failed, .. })| {
             v1::RehearsalReach { from: from.to_string(), to: to.to_string(), connected, failed }
         });
@@ -98,31 +99,29 @@ impl<'a> Network<'a> {
 }
 
 pub(super) fn figures(site: Site<'_>, viewers: &[&Observation]) -> v1::RehearsalSite {
-    let (first, last) = (
-        viewers.iter().filter_map(|it| it.first_ms).min(),
-        viewers.iter().map(|it| it.last_ms).max(),
-    );
+    let first = viewers.iter().filter_map(|viewer| viewer.first_ms).min();
+    let last = viewers.iter().map(|viewer| viewer.last_ms).max();
     let span_ms = first.zip(last).map_or(1, |(first, last)| last.abs_diff(first).max(1));
     // The others have downloaded too little to measure the connection.
-    let most = viewers.iter().map(|it| it.bytes_from_cdn).max().unwrap_or(0);
-    let roots = viewers.iter().filter(|it| it.bytes_from_cdn >= most / 2);
+    let most = viewers.iter().map(|viewer| viewer.bytes_from_cdn).max().unwrap_or(0);
+    let roots = viewers.iter().filter(|viewer| viewer.bytes_from_cdn >= most / 2);
     v1::RehearsalSite {
         name: site.to_string(),
         viewers: u32::try_from(viewers.len()).unwrap_or(u32::MAX),
         copies: (1.0 - offload(viewers)) * watched_ms(viewers) as f64 / span_ms as f64,
-        stalls: viewers.iter().fold(0, |sum, it| sum.saturating_add(it.stalls)),
-        stall_ms: viewers.iter().map(|it| u64::from(it.stall_ms)).sum(),
-        download_bps: roots.map(|it| it.download_bps).max().unwrap_or(0),
+        stalls: viewers.iter().fold(0, |sum, viewer| sum.saturating_add(viewer.stalls)),
+        stall_ms: viewers.iter().map(|viewer| u64::from(viewer.stall_ms)).sum(),
+        download_bps: roots.map(|viewer| viewer.download_bps).max().unwrap_or(0),
     }
 }
 
 pub(super) fn watched_ms(viewers: &[&Observation]) -> u64 {
-    viewers.iter().filter_map(|it| Some(it.last_ms.abs_diff(it.first_ms?))).sum()
+    viewers.iter().filter_map(|viewer| Some(viewer.last_ms.abs_diff(viewer.first_ms?))).sum()
 }
 
 fn offload(viewers: &[&Observation]) -> f64 {
-    let from_peers: f64 = viewers.iter().map(|it| it.bytes_from_peers as f64).sum();
-    let from_cdn: f64 = viewers.iter().map(|it| it.bytes_from_cdn as f64).sum();
+    let from_peers: f64 = viewers.iter().map(|viewer| viewer.bytes_from_peers as f64).sum();
+    let from_cdn: f64 = viewers.iter().map(|viewer| viewer.bytes_from_cdn as f64).sum();
     if from_peers > 0.0 { from_peers / (from_peers + from_cdn) } else { 0.0 }
 }
 
@@ -131,27 +130,31 @@ impl<'a> Floor<'a> {
         let elsewhere = Self { site: Site::Elsewhere, subnet: None, is_off: false };
         let Ok(seen) = viewer.address.parse::<IpAddr>() else { return elsewhere };
         let local = Ipv4Addr::from(viewer.local_ipv4);
-        let (listed, is_exit) = (list.find(seen, local), list.exits().any(|it| it.contains(&seen)));
-        let local = Some(IpAddr::from(local)).filter(|it| !it.is_unspecified());
-        let is_office = is_shared && local.map_or(!is_private(seen), |it| it != seen);
-        let site = match listed.and_then(|it| list.name(it.site)) {
+        let listed = list.find(seen, local);
+        let is_exit = list.exits().any(|exit| exit.contains(&seen));
+        let local = Some(IpAddr::from(local)).filter(|address| !address.is_unspecified());
+        let is_office = is_shared && local.map_or(!is_private(seen), |address| address != seen);
+        let site = match listed.and_then(|subnet| list.name(subnet.site)) {
             Some(name) => Site::Named(name),
             None if is_office && !is_exit => Site::Behind(seen),
             None if is_exit || is_private(seen) => Site::Unlisted,
             None => return elsewhere,
         };
         let own = if is_exit || is_office { local } else { Some(seen) };
-        let subnet =
-            own.map(|it| IpNet::new_assert(it, if it.is_ipv4() { 24 } else { 64 }).trunc());
-        Self { site, subnet, is_off: listed.is_some_and(|it| it.mode == SiteMode::Off) }
+        let subnet = own.map(|address| {
+            IpNet::new_assert(address, if address.is_ipv4() { 24 } else { 64 }).trunc()
+        });
+        Self { site, subnet, is_off: listed.is_some_and(|subnet| subnet.mode == SiteMode::Off) }
     }
 }
 
 /// VPNs also use the shared address space, 100.64.0.0/10.
 fn is_private(address: IpAddr) -> bool {
     match address {
-        IpAddr::V4(it) => it.is_private() || matches!(it.octets(), [100, 64..128, ..]),
-        IpAddr::V6(it) => it.is_unique_local(),
+        IpAddr::V4(address) => {
+            address.is_private() || matches!(address.octets(), [100, 64..128, ..])
+        }
+        IpAddr::V6(address) => address.is_unique_local(),
     }
 }
 

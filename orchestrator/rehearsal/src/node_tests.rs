@@ -92,9 +92,9 @@ async fn a_rehearsal_is_scheduled_run_stopped_and_kept() {
     let segment = format!("{}{}400000-1.bin", node.node.endpoint(), answer.media_path);
     assert_eq!(reqwest::get(&segment).await.unwrap().bytes().await.unwrap().len(), 100_000);
     let mut peer = join(&node, &answer.sessions[0]).await.unwrap();
-    peer.assigned(|it| !it.tracks.is_empty()).await;
+    peer.assigned(|assignment| !assignment.tracks.is_empty()).await;
     peer.send(Kind::Report(v1::Report { stalls: 3, ..Default::default() })).await;
-    until(|| async { get(&node).await.result.filter(|it| it.viewers == 1) }).await;
+    until(|| async { get(&node).await.result.filter(|result| result.viewers == 1) }).await;
 
     api(&node)
         .stop_rehearsal(v1::StopRehearsalRequest { channel: DRILL.to_owned() })
@@ -120,12 +120,15 @@ async fn the_self_test_connects_only_devices_with_the_same_code() {
     let partner = create(&node, "channels/self-test").await.unwrap();
     let sender = attend(&node, "self-test", 2).await.unwrap().sessions.remove(1);
     let mut root = join(&node, &sender).await.unwrap();
-    let assignment = root.assigned(|it| !it.tracks.is_empty()).await;
+    let assignment = root.assigned(|assignment| !assignment.tracks.is_empty()).await;
     root.flows(&assignment).await;
     for (device, parent) in [(3, Some(sender.peer)), (5, None)] {
         let receiver = attend(&node, "self-test", device).await.unwrap().sessions.remove(0);
-        let assignment =
-            join(&node, &receiver).await.unwrap().assigned(|it| !it.tracks.is_empty()).await;
+        let assignment = join(&node, &receiver)
+            .await
+            .unwrap()
+            .assigned(|assignment| !assignment.tracks.is_empty())
+            .await;
         assert_eq!(source_peer(assignment.tracks[0].source.as_ref()), parent);
     }
     assert_eq!(attend(&node, &partner, 9).await.unwrap().sessions, []);

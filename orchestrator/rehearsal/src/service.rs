@@ -40,7 +40,7 @@ pub(crate) struct RehearsalApi {
 impl RehearsalApi {
     async fn find(&self, id: &ChannelId) -> Result<Arc<Channel>, Status> {
         let channel = self.lobby.directory.find_current(id).await?;
-        Some(channel).filter(|it| it.record.borrow().is_generated()).ok_or_else(|| {
+        Some(channel).filter(|channel| channel.record.borrow().is_generated()).ok_or_else(|| {
             Status::failed_precondition(format!(
                 "the channel {id} has a real stream; give the rehearsal a name of its own"
             ))
@@ -54,8 +54,8 @@ impl RehearsalApi {
         what: &str,
         change: impl FnOnce(&mut ChannelRecord) + Send + 'static,
     ) -> Answer {
-        let (directory, etag) =
-            (&self.lobby.directory, self.find(id).await?.record.borrow().etag.clone());
+        let directory = &self.lobby.directory;
+        let etag = self.find(id).await?.record.borrow().etag.clone();
         let change = |record: &mut ChannelRecord| {
             change(record);
             Ok(())
@@ -67,7 +67,8 @@ impl RehearsalApi {
 
     async fn describe(&self, caller: &Caller, id: &ChannelId, html: bool) -> Answer {
         let channel = self.find(id).await?;
-        let (so_far, record) = (evaluate(&channel).await, channel.record.borrow().clone());
+        let so_far = evaluate(&channel).await;
+        let record = channel.record.borrow().clone();
         let run = record.run.as_ref();
         let mut described = v1::Rehearsal {
             channel: format!("channels/{id}"),
@@ -75,9 +76,9 @@ impl RehearsalApi {
                 .may(Scope::ChannelsWrite)
                 .map(|()| self.lobby.invitation(&record))
                 .unwrap_or_default(),
-            state: run.map_or(RehearsalState::Idle, |it| it.state(unix_ms())).into(),
-            start_time: run.map(|it| timestamp(it.start_ms)),
-            end_time: run.map(|it| timestamp(it.end_ms)),
+            state: run.map_or(RehearsalState::Idle, |run| run.state(unix_ms())).into(),
+            start_time: run.map(|run| timestamp(run.start_ms)),
+            end_time: run.map(|run| timestamp(run.end_ms)),
             bitrate_bps: run.and(record.generated_bps()).unwrap_or(0),
             devices: attendance(&channel).devices(),
             result: run.and_then(Run::decoded_result).or(so_far),
@@ -93,8 +94,8 @@ impl RehearsalApi {
 #[tonic::async_trait]
 impl RehearsalService for RehearsalApi {
     async fn create_rehearsal(&self, request: Request<v1::CreateRehearsalRequest>) -> Answer {
-        let (id, caller) =
-            (channel_id("channel", &request.get_ref().channel)?, Caller::of(&request)?);
+        let id = channel_id("channel", &request.get_ref().channel)?;
+        let caller = Caller::of(&request)?;
         if let Some((owner, request)) = elsewhere(&self.lobby.directory, &id, &request).await? {
             return answer(Client::new(owner).create_rehearsal(request).await);
         }
@@ -107,7 +108,8 @@ impl RehearsalService for RehearsalApi {
                 allow_metered: all,
                 ..Default::default()
             };
-            let (origin_uri, policy) = (generated::uri(FIRST_BPS), Some(policy));
+            let origin_uri = generated::uri(FIRST_BPS);
+            let policy = Some(policy);
             let channel = Some(v1::Channel { origin_uri, policy, ..Default::default() });
             let mut create =
                 Request::new(v1::CreateChannelRequest { channel_id: id.to_string(), channel });
@@ -118,8 +120,10 @@ impl RehearsalService for RehearsalApi {
     }
 
     async fn start_rehearsal(&self, request: Request<v1::StartRehearsalRequest>) -> Answer {
-        let (wanted, directory) = (request.get_ref(), &self.lobby.directory);
-        let (id, run) = (channel_id("channel", &wanted.channel)?, check_run(wanted, unix_ms())?);
+        let wanted = request.get_ref();
+        let directory = &self.lobby.directory;
+        let id = channel_id("channel", &wanted.channel)?;
+        let run = check_run(wanted, unix_ms())?;
         if let Some((owner, request)) = elsewhere(directory, &id, &request).await? {
             return answer(Client::new(owner).start_rehearsal(request).await);
         }
@@ -143,8 +147,8 @@ impl RehearsalService for RehearsalApi {
             return answer(Client::new(owner).stop_rehearsal(request).await);
         }
         let stop = |record: &mut ChannelRecord| {
-            let begun = record.run.take().filter(|it| it.start_ms <= unix_ms());
-            record.run = begun.map(|it| Run { end_ms: it.end_ms.min(unix_ms()), ..it });
+            let begun = record.run.take().filter(|run| run.start_ms <= unix_ms());
+            record.run = begun.map(|run| Run { end_ms: run.end_ms.min(unix_ms()), ..run });
         };
         self.change(Caller::of(&request)?, &id, "stopped the rehearsal", stop).await
     }

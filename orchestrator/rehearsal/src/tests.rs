@@ -78,7 +78,10 @@ fn each_fault_has_its_finding_and_no_other() {
         (thin_with_a_burst, "thin_connection Bern"),
         (|all| all.get_mut(&31).unwrap().stall_ms = 3_000, "stalls Bern"),
         (|all| all.get_mut(&12).unwrap().local_ipv4 = 0, "hidden_addresses "),
-        (|all| all.values_mut().for_each(|it| it.address.push('0')), "unlisted_exit 203.0.113.20"),
+        (
+            |all| all.values_mut().for_each(|viewer| viewer.address.push('0')),
+            "unlisted_exit 203.0.113.20",
+        ),
     ];
     for (row, (plant, expected)) in table.into_iter().enumerate() {
         let mut viewers = healthy();
@@ -86,7 +89,7 @@ fn each_fault_has_its_finding_and_no_other() {
         let found = result(&viewers)
             .findings
             .into_iter()
-            .map(|it| format!("{} {}", it.kind, it.subjects.join(" ")));
+            .map(|finding| format!("{} {}", finding.kind, finding.subjects.join(" ")));
         assert_eq!(found.collect::<String>(), expected, "row {row}");
     }
 }
@@ -96,7 +99,7 @@ fn the_owner_gets_the_same_result_however_often_a_gateway_repeats_itself() {
     let [mut gateway, mut owner, mut later] = <[Attendance; 3]>::default();
     [(&mut gateway, 1), (&mut owner, 1), (&mut later, 2)]
         .into_iter()
-        .for_each(|(it, start)| it.follow(Some(start)));
+        .for_each(|(attendance, start)| attendance.follow(Some(start)));
     for (peer, seen) in healthy() {
         gateway.attend(peer, 0);
         gateway.add(peer, seen);
@@ -107,9 +110,9 @@ fn the_owner_gets_the_same_result_however_often_a_gateway_repeats_itself() {
     }
     assert_eq!((owner.devices(), later.viewers.len()), (6, 0));
     let v1::RehearsalResult { sites, reach, .. } = result(&owner.viewers);
-    let sites: Vec<_> = sites.iter().map(|it| (&*it.name, it.viewers, it.copies)).collect();
+    let sites: Vec<_> = sites.iter().map(|site| (&*site.name, site.viewers, site.copies)).collect();
     assert_eq!(sites, [("Oslo", 4, 2.0), ("Bern", 2, 1.0)]);
-    assert_eq!(reach.iter().map(|it| it.connected).sum::<u32>(), 5);
+    assert_eq!(reach.iter().map(|reach| reach.connected).sum::<u32>(), 5);
     owner.expire(10_000);
     assert_eq!(owner.devices(), 0);
 }

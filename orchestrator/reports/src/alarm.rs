@@ -28,8 +28,9 @@ pub(crate) async fn watch_experiments(records: Arc<Records>, access: Arc<Access>
         let began = Instant::now();
         for channel in records.directory.all() {
             let experiment = channel.record.borrow().experiment;
-            let watched = experiment
-                .filter(|it| it.stop_if_worse && it.end_ms.is_none() && channel.actor().is_ok());
+            let watched = experiment.filter(|experiment| {
+                experiment.stop_if_worse && experiment.end_ms.is_none() && channel.actor().is_ok()
+            });
             if let Some(experiment) = watched
                 && let Err(error) = look(&records, &access, &channel, experiment).await
             {
@@ -50,14 +51,17 @@ async fn look(
     let span = experiment.start_ms - 1000..unix_ms();
     let all = Selection::of(Some(channel.id.as_str()));
     let result = records
-        .answer(all, |it| Box::pin(it.report(span.clone(), vec!["experiment".to_owned()])))
+        .answer(all, |reports| {
+            Box::pin(reports.report(span.clone(), vec!["experiment".to_owned()]))
+        })
         .await?
         .experiment;
     let Some(result) = result.filter(|result| are_trees_worse(&experiment, result)) else {
         return Ok(());
     };
     let turn_off = move |record: &mut ChannelRecord| {
-        if let Some(running) = record.experiment.as_mut().filter(|it| **it == experiment) {
+        if let Some(running) = record.experiment.as_mut().filter(|running| **running == experiment)
+        {
             (running.end_ms, running.trees_off) = (Some(unix_ms()), true);
         }
         Ok(())

@@ -24,7 +24,7 @@ impl Records {
             .zip(ownership.signers())
             .and_then(|(event, able)| able.into_iter().max_by_key(|node| event.affinity(node.0)));
         if let Some(mut client) =
-            follower.filter(|it| *it != ownership.this()).and_then(|it| self.client(it))
+            follower.filter(|node| *node != ownership.this()).and_then(|node| self.client(node))
         {
             let request = AddCmcdRequest {
                 events: body,

@@ -43,7 +43,7 @@ pub struct RecordsConfig {
 fn records(mut section: Section<'_>, base: &Path) -> RecordsConfig {
     let is_off = section.flag("off");
     let retention = section.text("retention").and_then(|text| {
-        let retention = parse_duration(&text).ok().filter(|it| *it >= MIN_RETENTION);
+        let retention = parse_duration(&text).ok().filter(|retention| *retention >= MIN_RETENTION);
         if retention.is_none() {
             section.mistake(
                 "retention",

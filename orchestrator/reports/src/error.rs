@@ -25,7 +25,8 @@ pub(crate) enum ReportError {
 
 impl From<ReportError> for Status {
     fn from(error: ReportError) -> Self {
-        let (message, soon) = (error.to_string(), Duration::from_secs(1));
+        let message = error.to_string();
+        let soon = Duration::from_secs(1);
         match error {
             ReportError::Off => plain(Code::FailedPrecondition, message, "RECORDS_OFF"),
             ReportError::NoAudience => plain(Code::FailedPrecondition, message, "NO_AUDIENCE"),

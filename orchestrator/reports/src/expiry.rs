@@ -40,7 +40,8 @@ pub(crate) async fn expire_records(
             if last.is_none_or(|(last, _)| last != retention) {
                 tracing::info!(hours = retention.as_secs() / 3600, "older records are deleted");
             }
-            let _turn = OptionFuture::from(records.as_ref().map(|it| it.tidying.lock())).await;
+            let _turn =
+                OptionFuture::from(records.as_ref().map(|records| records.tidying.lock())).await;
             if let Err(error) = delete_older(&target, retention, records.as_deref()).await {
                 tracing::warn!(error = error_chain(&error), "old records cannot be deleted");
             }
@@ -60,7 +61,8 @@ async fn delete_older(
     }
     let retention = i64::try_from(retention.as_millis()).unwrap_or(i64::MAX);
     // Rows expire even if their totals cannot be written, as on a full disk.
-    let summed = OptionFuture::from(records.map(|it| it.recorder.add_totals(unix_ms()))).await;
+    let summed =
+        OptionFuture::from(records.map(|records| records.recorder.add_totals(unix_ms()))).await;
     Store::open(target)?
         .delete_before(unix_ms() - retention, unix_ms())
         .await
@@ -69,16 +71,18 @@ async fn delete_older(
 
 /// Returns the retention of the cluster in milliseconds, or this node's while that is unknown.
 pub(super) fn known_ms(cluster: &ClusterHandle) -> i64 {
-    let own = Some(Duration::from_secs(cluster.status().retention_s)).filter(|it| !it.is_zero());
+    let own = Some(Duration::from_secs(cluster.status().retention_s))
+        .filter(|retention| !retention.is_zero());
     i64::try_from(of_cluster(cluster).or(own).unwrap_or(DEFAULT_RETENTION).as_millis())
         .unwrap_or(i64::MAX)
 }
 
 /// Returns the longest retention of the voting nodes; `None` if one of them has not told its own.
 fn of_cluster(cluster: &ClusterHandle) -> Option<Duration> {
-    let (me, own) = (cluster.identity().node, cluster.status().retention_s);
+    let me = cluster.identity().node;
+    let own = cluster.status().retention_s;
     let voters: Vec<_> = cluster.meta().read(|_, state| {
-        state.nodes().iter().filter(|(_, it)| !is_gateway(it)).map(|(node, _)| node.0).collect()
+        state.nodes().iter().filter(|(_, node)| !is_gateway(node)).map(|(node, _)| node.0).collect()
     });
     let neighbours = cluster.neighbours();
     let neighbours = neighbours.borrow();
@@ -104,7 +108,7 @@ mod tests {
 
     #[test]
     fn no_node_shortens_the_retention_of_a_target_that_may_be_shared() {
-        let days = |count: Option<u64>| count.map(|it| Duration::from_secs(it * 86_400));
+        let days = |count: Option<u64>| count.map(|days| Duration::from_secs(days * 86_400));
         for (has_target, own, cluster, expect) in [
             (true, None, Some(400), Some(400)),
             (true, Some(1), Some(400), Some(400)),

@@ -47,7 +47,7 @@ impl RecordFileService for FileService {
             .more_tables
             .iter()
             .chain([&asked.table])
-            .filter_map(|it| Table::named(it))
+            .filter_map(|name| Table::named(name))
             .collect();
         let wanted = Wanted {
             tables,
@@ -83,14 +83,15 @@ impl RecordFileService for FileService {
         &self,
         request: Request<nodes::AddCmcdRequest>,
     ) -> Answer<nodes::AddCmcdResponse> {
-        let (records, sent) = (self.records()?, request.into_inner());
+        let records = self.records()?;
+        let sent = request.into_inner();
         let mut viewer: Viewer = serde_json::from_str(&sent.viewer)
-            .map_err(|it| Status::invalid_argument(it.to_string()))?;
+            .map_err(|error| Status::invalid_argument(error.to_string()))?;
         viewer.profile.device = sent.device;
         let added = cmcd::parse(&sent.events).and_then(|events| {
             lock(&records.cmcd).add(&events, &viewer, &records.recorder, unix_ms())
         });
-        added.map_err(|it| Status::failed_precondition(it.to_string()))?;
+        added.map_err(|error| Status::failed_precondition(error.to_string()))?;
         Ok(Response::new(nodes::AddCmcdResponse {}))
     }
 }

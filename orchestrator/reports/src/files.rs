@@ -53,8 +53,10 @@ impl Records {
         let accounts = self.directory.registry().accounts();
         let ask = || {
             let mut reports = Reports::new(&archive, selection.clone(), unix_ms());
-            let older = accounts.stored.customers.iter().filter(|it| it.created_ms.is_none());
-            reports.prefixes = older.map(|it| (it.prefix.clone(), it.name.clone())).collect();
+            let older =
+                accounts.stored.customers.iter().filter(|customer| customer.created_ms.is_none());
+            reports.prefixes =
+                older.map(|customer| (customer.prefix.clone(), customer.name.clone())).collect();
             (reports.terms, reports.retention) = (self.terms(), expiry::known_ms(&self.cluster));
             question(reports)
         };
@@ -110,7 +112,7 @@ impl Records {
         let (first, more) = wanted.tables.split_first()?;
         let request = nodes::ListRecordFilesRequest {
             table: first.name().to_owned(),
-            more_tables: more.iter().map(|it| it.name().to_owned()).collect(),
+            more_tables: more.iter().map(|table| table.name().to_owned()).collect(),
             channel: channel.to_owned(),
             all_channels: wanted.channel.is_none(),
             start_ms: wanted.span.start,
@@ -140,14 +142,15 @@ impl AllNodes<'_> {
 impl Archive for AllNodes<'_> {
     fn find(&self, wanted: Wanted) -> BoxFuture<'_, Result<Listing, StoreError>> {
         Box::pin(async move {
-            let (records, this) = (self.records, self.records.directory.ownership().this());
-            let others: Vec<NodeId> = records
-                .cluster
-                .meta()
-                .read(|_, state| state.nodes().keys().copied().filter(|it| *it != this).collect());
+            let records = self.records;
+            let this = self.records.directory.ownership().this();
+            let others: Vec<NodeId> = records.cluster.meta().read(|_, state| {
+                state.nodes().keys().copied().filter(|node| *node != this).collect()
+            });
             let asked: Vec<_> = others.iter().map(|node| self.list_at(*node, &wanted)).collect();
             let (answers, own) = tokio::join!(join_all(asked), records.list(wanted.clone()));
-            let (mut found, mut places) = (Listing::default(), lock(&self.places));
+            let mut found = Listing::default();
+            let mut places = lock(&self.places);
             for (node, answer) in others.into_iter().zip(answers).chain([(this, Some(own?))]) {
                 let Some(answer) = answer else {
                     found.warnings.push(format!("Node {node} gave no records. Unless the nodes share a target, those of its viewers are missing."));
@@ -156,7 +159,7 @@ impl Archive for AllNodes<'_> {
                 if answer.has_unwritten {
                     found.warnings.push(format!("Node {node} has rows that it cannot store, so they are missing. `espalier status` has the cause."));
                 }
-                for name in answer.names.iter().filter_map(|it| FileName::parse(it)) {
+                for name in answer.names.iter().filter_map(|name| FileName::parse(name)) {
                     places.insert(name.clone(), node);
                     found.names.insert(name);
                 }
@@ -167,7 +170,8 @@ impl Archive for AllNodes<'_> {
 
     fn fetch(&self, name: FileName) -> BoxFuture<'_, Result<Bytes, StoreError>> {
         let place = lock(&self.places).get(&name).copied();
-        let Some(node) = place.filter(|it| *it != self.records.directory.ownership().this()) else {
+        let Some(node) = place.filter(|node| *node != self.records.directory.ownership().this())
+        else {
             return Box::pin(async move { self.records.recorder.get(&name).await });
         };
         Box::pin(async move {

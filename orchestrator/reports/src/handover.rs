@@ -23,7 +23,7 @@ impl Records {
             return;
         }
         let mut voters = self.directory.ownership().signers().unwrap_or_default();
-        voters.sort_by_key(|it| it.0 ^ self.cluster.identity().node);
+        voters.sort_by_key(|voter| voter.0 ^ self.cluster.identity().node);
         let copying = async {
             for voter in voters {
                 if let Some(files) = self.copy_to(voter, is_last).await {
@@ -41,12 +41,13 @@ impl Records {
     }
 
     async fn copy_to(&self, voter: NodeId, is_last: bool) -> Option<usize> {
-        let tables = Table::ALL.into_iter().filter(|it| is_last || *it != Table::Terms).collect();
-        let (wanted, store) =
-            (Wanted { tables, channel: None, span: 0..unix_ms() + DAY }, self.recorder.store());
+        let tables =
+            Table::ALL.into_iter().filter(|table| is_last || *table != Table::Terms).collect();
+        let wanted = Wanted { tables, channel: None, span: 0..unix_ms() + DAY };
+        let store = self.recorder.store();
         let known = BTreeSet::from_iter(self.list_at(voter, &wanted, "").await?.names);
         let mut names = store.find(wanted).await.ok()?.names;
-        names.retain(|it| (is_last || it.is_final()) && !known.contains(&it.to_string()));
+        names.retain(|name| (is_last || name.is_final()) && !known.contains(&name.to_string()));
         for name in &names {
             let request = KeepRecordFileRequest {
                 name: name.to_string(),

@@ -57,8 +57,8 @@ impl MeasurementApi {
         address: ClientAddress,
     ) -> bool {
         let [before, after] =
-            [measured.before, measured.after].map(|it| it.unwrap_or_default().age_ms);
-        viewer.bounds.is_some_and(|it| it.admit(measured, false))
+            [measured.before, measured.after].map(|counters| counters.unwrap_or_default().age_ms);
+        viewer.bounds.is_some_and(|bounds| bounds.admit(measured, false))
             && self
                 .access
                 .guests
@@ -124,19 +124,20 @@ impl MeasurementService for MeasurementApi {
             .await?;
         let viewer =
             Viewer { id: peer.0, client: sent.client(), player: sent.player, profile, ..placed };
-        let (record, now) = (channel.record.borrow(), unix_ms());
+        let record = channel.record.borrow();
+        let now = unix_ms();
         if let Some(records) = &self.records {
             let guest = is_guest(metadata.as_ref()).then(|| ClientAddress::of(&extensions));
             for measured in &sent.measurements {
-                if guest.is_some_and(|it| !self.guests_have_time(measured, &viewer, it)) {
+                if guest.is_some_and(|guest| !self.guests_have_time(measured, &viewer, guest)) {
                     records.recorder.note(&viewer, Note::SetAside, 1, now);
                     metrics::measurement_dropped();
                     continue;
                 }
                 let experiment = record.experiment.as_ref().filter(|experiment| {
-                    guest.is_none_or(|it| {
+                    guest.is_none_or(|guest| {
                         let mut seats = lock(channel.features.get::<Mutex<GuestSeats>>());
-                        seats.admit(experiment, it.network(), peer.0, measured, now)
+                        seats.admit(experiment, guest.network(), peer.0, measured, now)
                     })
                 });
                 if !records.recorder.measured(&viewer, measured, now, experiment) {
@@ -177,7 +178,7 @@ async fn cmcd(
     let too_long =
         |_| (StatusCode::PAYLOAD_TOO_LARGE, format!("the body has more than {MAX_REQUEST} bytes"));
     let body = to_bytes(body, MAX_REQUEST).await.map_err(too_long)?;
-    let agent = head.headers.get(USER_AGENT).and_then(|it| it.to_str().ok());
+    let agent = head.headers.get(USER_AGENT).and_then(|value| value.to_str().ok());
     let profile = v1::Profile {
         device: device_of(agent.unwrap_or_default()).into(),
         ..v1::Profile::default()
@@ -199,6 +200,6 @@ fn device_of(agent: &str) -> DeviceClass {
         (DeviceClass::Mobile, &["Android", "Mobile", "iPhone", "iPad"]),
         (DeviceClass::Desktop, &["Windows", "Macintosh", "X11"]),
     ];
-    let found = words.into_iter().find(|(_, words)| words.iter().any(|it| agent.contains(it)));
+    let found = words.into_iter().find(|(_, words)| words.iter().any(|word| agent.contains(word)));
     found.map_or(DeviceClass::Unspecified, |(device, _)| device)
 }

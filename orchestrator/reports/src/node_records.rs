@@ -46,8 +46,12 @@ pub(crate) struct Records {
 
 /// Returns what the viewers of a signer's stream can measure.
 pub(crate) fn bounds(signer: &SignerHandle) -> Bounds {
-    let declared = signer.master().into_iter().flat_map(|it| it.tracks).map(|it| it.bandwidth_bps);
-    let measured = signer.status().tracks.into_iter().map(|it| it.rate_bps);
+    let declared = signer
+        .master()
+        .into_iter()
+        .flat_map(|master| master.tracks)
+        .map(|track| track.bandwidth_bps);
+    let measured = signer.status().tracks.into_iter().map(|track| track.rate_bps);
     Bounds::new(declared.max().unwrap_or(0), measured.max().unwrap_or(0))
 }
 
@@ -97,8 +101,10 @@ impl Records {
     async fn keep_tidy(&self) {
         loop {
             let turn = self.tidying.lock().await;
-            let nodes: Vec<_> =
-                self.cluster.meta().read(|_, state| state.nodes().keys().map(|it| it.0).collect());
+            let nodes: Vec<_> = self
+                .cluster
+                .meta()
+                .read(|_, state| state.nodes().keys().map(|node| node.0).collect());
             let has_left = |node| !nodes.contains(&node);
             if let Err(error) = self.recorder.tidy_for(unix_ms(), has_left).await {
                 tracing::warn!(error = error_chain(&error), "old records cannot be merged");
@@ -128,7 +134,7 @@ impl Records {
                 self.recorder.note(&signer, Note::SignerBytes, bytes, unix_ms());
             }
         }
-        let error = self.recorder.flush(unix_ms()).await.err().map(|it| error_chain(&it));
+        let error = self.recorder.flush(unix_ms()).await.err().map(|error| error_chain(&error));
         metrics::records_failing(error.is_some());
         if error.is_some() == self.cluster.status().records_problem.is_empty() {
             match &error {
@@ -138,7 +144,7 @@ impl Records {
                 None => tracing::info!("records are written again"),
             }
             self.cluster.publish_records_problem(
-                error.iter().flat_map(|it| it.chars()).take(500).collect(),
+                error.iter().flat_map(|text| text.chars()).take(500).collect(),
             );
         }
         error.is_none()
@@ -173,8 +179,12 @@ impl Records {
     pub(crate) fn terms(&self) -> Vec<Term> {
         let accounts = self.directory.registry().accounts();
         let nodes = self.cluster.meta().read(|_, state| {
-            let gateways: Vec<_> =
-                state.nodes().iter().filter(|it| is_gateway(it.1)).map(|it| it.0.0).collect();
+            let gateways: Vec<_> = state
+                .nodes()
+                .iter()
+                .filter(|entry| is_gateway(entry.1))
+                .map(|entry| entry.0.0)
+                .collect();
             Term::nodes(state.nodes().len() - gateways.len(), &gateways)
         });
         let mut terms = vec![nodes, Term::prices("", 0, self.prices.as_ref())];
@@ -183,10 +193,11 @@ impl Records {
                 .stored
                 .customers
                 .iter()
-                .filter_map(|it| Some(Term::customer(it.created_ms?, &it.name))),
+                .filter_map(|customer| Some(Term::customer(customer.created_ms?, &customer.name))),
         );
         for channel in self.directory.all() {
-            let (name, record) = (channel.id.as_str(), channel.record.borrow());
+            let name = channel.id.as_str();
+            let record = channel.record.borrow();
             // Terms stay for ever, and any visitor can cause a channel on demand.
             if record.prices.is_some() || !record.is_on_demand() {
                 terms.push(Term::prices(name, accounts.owner_id(name), record.prices.as_ref()));

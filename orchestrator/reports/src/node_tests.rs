@@ -154,17 +154,24 @@ async fn the_bytes_of_a_peer_count_once_over_its_sessions_and_its_tree_can_be_se
     let counted =
         |bytes_from_cdn| FromPeer::Report(v1::Report { bytes_from_cdn, ..Default::default() });
     let has_reported = async |peer, bytes| {
-        node.node_when("news", peer, |it| {
-            it.health.is_some_and(|health| health.bytes_from_cdn == bytes)
+        node.node_when("news", peer, |peer_node| {
+            peer_node.health.is_some_and(|health| health.bytes_from_cdn == bytes)
         })
         .await;
     };
     let mut root = node.peer(open("news", 1)).await;
-    let assignment =
-        root.assigned(|it| it.tracks.first().is_some_and(|it| is_cdn(it.source.as_ref()))).await;
+    let assignment = root
+        .assigned(|assignment| {
+            assignment.tracks.first().is_some_and(|track| is_cdn(track.source.as_ref()))
+        })
+        .await;
     root.flows(&assignment).await;
     let mut child = node.peer(measured(2)).await;
-    child.assigned(|it| it.tracks.first().is_some_and(|it| it.source.is_some())).await;
+    child
+        .assigned(|assignment| {
+            assignment.tracks.first().is_some_and(|track| track.source.is_some())
+        })
+        .await;
     child.send(counted(70_000)).await;
     root.send(counted(1000)).await;
     has_reported(1, 1000).await;
@@ -185,7 +192,8 @@ async fn the_bytes_of_a_peer_count_once_over_its_sessions_and_its_tree_can_be_se
         peer.send(FromPeer::Leave(v1::Leave {})).await;
     }
     let total =
-        until(|| async { report(&node).await.total.filter(|it| it.bytes_from_cdn >= 1300) }).await;
+        until(|| async { report(&node).await.total.filter(|total| total.bytes_from_cdn >= 1300) })
+            .await;
     assert_eq!((total.sessions, total.bytes_from_cdn), (1, 1000 + 300));
     let edges = async |time| {
         let request = v1::GetPastTreeRequest { channel: NEWS.to_owned(), time };
@@ -193,7 +201,10 @@ async fn the_bytes_of_a_peer_count_once_over_its_sessions_and_its_tree_can_be_se
     };
     until(|| async { edges(None).await.is_empty().then_some(()) }).await;
     let past = edges(both).await;
-    assert_eq!(past.iter().map(|it| it.parent).collect::<Vec<_>>(), [None, Some(past[0].session)]);
+    assert_eq!(
+        past.iter().map(|edge| edge.parent).collect::<Vec<_>>(),
+        [None, Some(past[0].session)]
+    );
     node.node.shutdown().await;
 }
 
@@ -216,7 +227,8 @@ async fn a_player_without_our_code_sends_cmcd() {
     assert_eq!(post(&token, "{}").await, StatusCode::BAD_REQUEST);
     assert_eq!(post(&token, events).await, StatusCode::NO_CONTENT);
     let report = report(&node).await;
-    let keys: Vec<_> = report.breakdowns.iter().map(|it| it.groups[0].key.as_str()).collect();
+    let keys: Vec<_> =
+        report.breakdowns.iter().map(|breakdown| breakdown.groups[0].key.as_str()).collect();
     assert_eq!(keys, ["", "", "tv", "cmcd", "4000 kbit/s"]);
     assert_eq!(report.total.unwrap().bytes_from_cdn, 30_000_000);
     assert!(report.warnings[0].starts_with("100.0 % of the CDN's bytes are estimates"));
@@ -237,13 +249,14 @@ async fn an_experiment_keeps_its_control_group_out_and_turns_worse_trees_off() {
         Code::FailedPrecondition,
         "EXPERIMENT_RUNS",
     );
-    let (mut tree, mut control) = (Vec::new(), Vec::new());
+    let mut tree = Vec::new();
+    let mut control = Vec::new();
     for peer in 0..300 {
         if is_admitted(&page, peer).await { &mut tree } else { &mut control }.push(peer);
     }
     let leaves = before.remove(usize::try_from(control[0]).unwrap());
     assert_refused(&leaves.end().await, Code::FailedPrecondition, "NOT_ROLLED_OUT");
-    let [newcomer, excluded] = [&tree, &control].map(|it| it[it.len() - 1]);
+    let [newcomer, excluded] = [&tree, &control].map(|group| group[group.len() - 1]);
     assert_turned_away(&page, measured(excluded)).await;
     // A client that does not measure takes no part in the experiment.
     let _older = page.attach(open("news", excluded)).await;
@@ -304,7 +317,7 @@ async fn a_forecast_follows_from_the_uplinks() {
         };
         measure(&page, peer, totals).await.unwrap();
     }
-    let end_time = report(&node).await.end_time.map(|it| timestamp(milliseconds(it) + 1));
+    let end_time = report(&node).await.end_time.map(|time| timestamp(milliseconds(time) + 1));
     // With headers, each copy of 6 Mbit/s takes 6.6. The signer reads one more.
     for (upload_bps, expected) in
         [(20_000_000, 0.9..=0.9), (4_000_000, 0.4..=0.56), (1000, 0.0..=0.0)]
@@ -329,7 +342,8 @@ async fn a_forecast_follows_from_the_uplinks() {
 async fn records_and_events_stay_with_the_customer_that_owned_the_channel() {
     let prices = toml::from_str("currency = 'EUR'\ncdn = [{ per_gb = 1 }]").unwrap();
     let node = node_with(NodeConfig::dev(), ReportsConfig { prices, ..Default::default() }).await;
-    let (origin, mut in_all) = (origin().await, 0);
+    let origin = origin().await;
+    let mut in_all = 0;
     for (name, bytes_from_cdn) in [("first", 1), ("second", 20), ("second", 300)] {
         let wanted = v1::Customer {
             name: name.to_owned(),
@@ -343,7 +357,7 @@ async fn records_and_events_stay_with_the_customer_that_owned_the_channel() {
         let request = v1::WatchEventsRequest { after: Some(0), types: Vec::new() };
         let events = events.watch_events(request).await.unwrap().into_inner().message().await;
         let types: Vec<_> =
-            events.unwrap().unwrap().events.into_iter().map(|it| it.r#type).collect();
+            events.unwrap().unwrap().events.into_iter().map(|event| event.r#type).collect();
         assert_eq!(types, ["customer.created", "api_token.created"]);
 
         node.create("news", &origin).await;
@@ -351,15 +365,18 @@ async fn records_and_events_stay_with_the_customer_that_owned_the_channel() {
         let minute = v1::PlaybackTotals { age_ms: 60_000, bytes_from_cdn, ..Default::default() };
         measure(&page, 1, minute).await.unwrap();
         in_all += bytes_from_cdn;
-        let (seen, all) =
-            (own.get_report(asked()).await.unwrap().into_inner(), report(&node).await);
+        let seen = own.get_report(asked()).await.unwrap().into_inner();
+        let all = report(&node).await;
         let of_all = own
             .get_report(v1::GetReportRequest { channel: "channels/-".to_owned(), ..asked() })
             .await
             .unwrap()
             .into_inner();
-        let customers: Vec<_> =
-            of_all.breakdowns[1].groups.iter().map(|it| (&*it.key, it.bytes_from_cdn)).collect();
+        let customers: Vec<_> = of_all.breakdowns[1]
+            .groups
+            .iter()
+            .map(|group| (&*group.key, group.bytes_from_cdn))
+            .collect();
         assert_eq!((customers, of_all.money), (vec![(name, bytes_from_cdn)], None));
         assert_eq!((seen.total.unwrap().bytes_from_cdn, seen.money), (bytes_from_cdn, None));
         assert_eq!((all.total.unwrap().bytes_from_cdn, all.money.is_some()), (in_all, true));

@@ -107,8 +107,10 @@ impl PeerRecord {
 
     fn change_sources(&mut self, sources: BTreeMap<(String, u32), Source>, now: i64) {
         let before = std::mem::replace(&mut self.sources, sources);
-        let ended =
-            before.keys().filter(|it| !self.sources.contains_key(it)).map(|it| (it, &Source::None));
+        let ended = before
+            .keys()
+            .filter(|place| !self.sources.contains_key(place))
+            .map(|place| (place, &Source::None));
         for (stripe, source) in self.sources.iter().chain(ended) {
             if self.is_open && before.get(stripe).unwrap_or(&Source::None) != source {
                 self.note(stripe, *source, true, now);
@@ -137,8 +139,8 @@ impl SessionObserver for PeerRecord {
             self.is_open = true;
             self.repeat_sources(now);
         } else if let Some(node_message::Kind::Assignment(assignment)) = &message.kind {
-            let source = |it: &v1::TrackAssignment| {
-                ((it.track.clone(), it.stripe), source_of(it.source.as_ref()))
+            let source = |track: &v1::TrackAssignment| {
+                ((track.track.clone(), track.stripe), source_of(track.source.as_ref()))
             };
             self.change_sources(assignment.tracks.iter().map(source).collect(), now);
         }
@@ -180,7 +182,7 @@ impl SessionObserver for PeerRecord {
 }
 
 fn source_of(source: Option<&v1::Source>) -> Source {
-    match source.and_then(|it| it.kind.as_ref()) {
+    match source.and_then(|source| source.kind.as_ref()) {
         Some(source::Kind::Peer(id)) => {
             id.parse().map_or(Source::None, |id: PeerId| Source::Peer(id.0))
         }
@@ -222,7 +224,8 @@ mod tests {
 
     #[test]
     fn bytes_since_the_previous_report_are_time_shifted_if_the_peer_is() {
-        let (first, mut sums) = (v1::Report::default(), PlaybackTotals::default());
+        let first = v1::Report::default();
+        let mut sums = PlaybackTotals::default();
         for (bytes_from_cdn, bytes_from_peers, is_shifted) in
             [(1, 10, false), (3, 40, true), (9, 90, false)]
         {

@@ -94,12 +94,12 @@ impl ReportService for ReportApi {
             .transpose()?;
         let (records, own) = self.readable(&request, id.as_ref())?;
         let span = check_span(wanted.start_time, wanted.end_time)?;
-        if let Some(wrong) = wanted.parts.iter().find(|it| !PARTS.contains(&it.as_str())) {
+        if let Some(wrong) = wanted.parts.iter().find(|part| !PARTS.contains(&part.as_str())) {
             let problem = format!("`{}` is not one of {}", short(wrong), PARTS.join(", "));
             return Err(invalid("parts", &problem).into());
         }
         let mut report = records
-            .answer(own, |it| Box::pin(it.report(span.clone(), wanted.parts.clone())))
+            .answer(own, |reports| Box::pin(reports.report(span.clone(), wanted.parts.clone())))
             .await?;
         if let Some(id) = &id {
             self.expect_known(id, !report.steps.is_empty()).await?;
@@ -107,7 +107,7 @@ impl ReportService for ReportApi {
         if let Some((systems, providers)) = records
             .systems
             .as_ref()
-            .zip(report.breakdowns.iter_mut().find(|it| it.dimension == "provider"))
+            .zip(report.breakdowns.iter_mut().find(|breakdown| breakdown.dimension == "provider"))
         {
             let names = systems.names().await;
             for provider in &mut providers.groups {
@@ -127,7 +127,7 @@ impl ReportService for ReportApi {
         let id = channel_id("channel", &request.get_ref().channel)?;
         let (records, own) = self.readable(&request, Some(&id))?;
         let time = check_time("time", request.get_ref().time, unix_ms())?;
-        let tree = records.answer(own, |it| Box::pin(it.past_tree(time))).await?;
+        let tree = records.answer(own, |reports| Box::pin(reports.past_tree(time))).await?;
         self.expect_known(&id, !tree.edges.is_empty()).await?;
         Ok(Response::new(tree))
     }
@@ -156,20 +156,21 @@ impl ReportService for ReportApi {
             let result =
                 record.run.and_then(|run| run.decoded_result()).filter(|result| result.viewers > 1);
             result
-                .map(|it| (it.viewers, it.offload))
+                .map(|result| (result.viewers, result.offload))
                 .ok_or_else(|| invalid("rehearsal", "has no finished run with several viewers"))
         });
         let assumed = Assumptions {
             rehearsed: rehearsed.transpose()?,
             policy,
             allows_on_wifi: channel.record.borrow().policy.allow_on_wifi(),
-            upload_bps: Some(upload_bps).filter(|it| *it > 0),
+            upload_bps: Some(upload_bps).filter(|bps| *bps > 0),
             consent_percent,
             ideal_lines,
             has_second_signer: channel.has_second_signer(),
         };
-        let made =
-            records.answer(own, |it| Box::pin(it.forecast(span.clone(), assumed.clone()))).await?;
+        let made = records
+            .answer(own, |reports| Box::pin(reports.forecast(span.clone(), assumed.clone())))
+            .await?;
         Ok(Response::new(made.ok_or(ReportError::NoAudience)?))
     }
 
@@ -224,7 +225,8 @@ impl ReportService for ReportApi {
     async fn set_prices(&self, request: Request<v1::SetPricesRequest>) -> Answer<v1::Prices> {
         retry_without_owner(&self.directory, request, |request| async move {
             let id = channel_id("channel", &request.get_ref().channel)?;
-            let checked = request.get_ref().prices.clone().map(|it| Prices::from(it).checked());
+            let checked =
+                request.get_ref().prices.clone().map(|prices| Prices::from(prices).checked());
             let prices = checked.transpose().map_err(|problem| invalid("prices", &problem))?;
             if let Some((owner, request)) = elsewhere(&self.directory, &id, &request).await? {
                 return answer(Client::new(owner).set_prices(request).await);
@@ -236,7 +238,7 @@ impl ReportService for ReportApi {
             let record = self
                 .change(Caller::of(&request)?, &id, "changed the prices of channel", set)
                 .await?;
-            self.records.iter().for_each(|it| it.note_terms());
+            self.records.iter().for_each(|records| records.note_terms());
             Ok(Response::new(record.prices.map(Into::into).unwrap_or_default()))
         })
         .await
@@ -253,7 +255,8 @@ fn owner_of_records(registry: &Registry, grant: &Grant) -> Option<Owner> {
 }
 
 fn check_time(field: &str, given: Option<Timestamp>, default: i64) -> Result<i64, ChannelError> {
-    let time = Some(given.map_or(default, milliseconds)).filter(|it| (0..=LAST_TIME).contains(it));
+    let time =
+        Some(given.map_or(default, milliseconds)).filter(|time| (0..=LAST_TIME).contains(time));
     time.ok_or_else(|| invalid(field, "is not between the years 1970 and 9999"))
 }
 

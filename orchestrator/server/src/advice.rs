@@ -65,7 +65,8 @@ impl Advice {
     }
 
     pub(crate) fn on_fault(&self, fault: &Fault) -> Failure {
-        let (what, data) = ("the node has ended", self.data.display());
+        let what = "the node has ended";
+        let data = self.data.display();
         let failure = match fault {
             Fault::Broken(_) => Failure::failed(what).next(format!(
                 "check the disk of {data}, and start the node again: it keeps everything that it has acknowledged"

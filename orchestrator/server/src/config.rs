@@ -127,7 +127,7 @@ mod tests {
             let espalier_cluster::Formation::Bootstrap(list) = place.formation else {
                 panic!("{sample}");
             };
-            founders.push((list.iter().position(|it| *it == place.advertise), list));
+            founders.push((list.iter().position(|founder| *founder == place.advertise), list));
         }
         assert!(founders.iter().all(|(_, list)| *list == founders[0].1));
         let places: Vec<_> = founders.iter().map(|(place, _)| *place).collect();

@@ -41,8 +41,8 @@ impl Experiment {
         if !(1..=99).contains(&wanted.share_percent) {
             return Err(("experiment.share_percent", "must be from 1 to 99"));
         }
-        let period_ms = wanted.period.map(|it| it.seconds.saturating_mul(1000));
-        if period_ms.is_some_and(|it| !(5 * MINUTE..=7 * DAY).contains(&it)) {
+        let period_ms = wanted.period.map(|period| period.seconds.saturating_mul(1000));
+        if period_ms.is_some_and(|period| !(5 * MINUTE..=7 * DAY).contains(&period)) {
             return Err(("experiment.period", "must be from 5 minutes to 7 days"));
         }
         Ok(Self {
@@ -57,7 +57,7 @@ impl Experiment {
 
     /// Returns whether a viewer is drawn to play from the CDN alone at this time.
     pub fn excludes(&self, viewer: u64, now: i64) -> bool {
-        self.draw(viewer, now).is_some_and(|it| !it.tree)
+        self.draw(viewer, now).is_some_and(|draw| !draw.tree)
     }
 
     /// Returns when the next period begins.
@@ -68,7 +68,7 @@ impl Experiment {
 
     /// Returns the viewer's group, unless it is not the same one for the whole time.
     pub fn draw_between(&self, viewer: u64, start: i64, end: i64) -> Option<Draw> {
-        self.draw(viewer, start).filter(|it| Some(*it) == self.draw(viewer, end))
+        self.draw(viewer, start).filter(|draw| Some(*draw) == self.draw(viewer, end))
     }
 
     /// Returns the viewer's group, or `None` outside the experiment.
@@ -77,7 +77,7 @@ impl Experiment {
             return None;
         }
         let period = self.period_ms.map(|length| time - (time - self.start_ms) % length);
-        let unit = period.map_or(viewer, |it| it as u64);
+        let unit = period.map_or(viewer, |period| period as u64);
         let hash = XxHash3_64::oneshot_with_seed(self.start_ms as u64, &unit.to_be_bytes());
         let tree = hash % 100 < u64::from(self.share_percent);
         Some(Draw { tree, period })
@@ -124,15 +124,14 @@ mod tests {
     #[test]
     fn a_viewer_keeps_its_group_and_the_next_experiment_draws_again() {
         let [first, second] = [1000, 2000].map(|now| started(30, None, now).unwrap());
-        let count = |has: &dyn Fn(u64) -> bool| (0..10_000).filter(|it| has(*it)).count();
-        assert!((6850..7150).contains(&count(&|it| first.excludes(it, 5000))));
-        assert_eq!(count(&|it| first.excludes(it, 5000) != first.excludes(it, DAY)), 0);
-        assert!(
-            (4700..5100)
-                .contains(&count(&|it| first.excludes(it, DAY) && second.excludes(it, DAY)))
-        );
+        let count = |has: &dyn Fn(u64) -> bool| (0..10_000).filter(|viewer| has(*viewer)).count();
+        assert!((6850..7150).contains(&count(&|viewer| first.excludes(viewer, 5000))));
+        assert_eq!(count(&|viewer| first.excludes(viewer, 5000) != first.excludes(viewer, DAY)), 0);
+        assert!((4700..5100).contains(&count(
+            &|viewer| first.excludes(viewer, DAY) && second.excludes(viewer, DAY)
+        )));
         let ended = Experiment { end_ms: Some(4000), ..first };
-        assert_eq!(count(&|it| ended.excludes(it, 5000) || ended.excludes(it, 999)), 0);
+        assert_eq!(count(&|viewer| ended.excludes(viewer, 5000) || ended.excludes(viewer, 999)), 0);
     }
 
     #[test]

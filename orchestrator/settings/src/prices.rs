@@ -56,14 +56,15 @@ impl Prices {
         if self.cdn.len() > MAX_PRICES {
             return Err(format!("`cdn` has more than {MAX_PRICES} prices"));
         }
-        let of_cdn = self.cdn.iter().flat_map(|it| [it.from_gb, it.per_gb]);
+        let of_cdn = self.cdn.iter().flat_map(|price| [price.from_gb, price.per_gb]);
         let mut numbers =
             of_cdn.chain([self.relay_per_gb, self.relay_per_hour, self.node_per_hour]);
-        if let Some(wrong) = numbers.find(|it| !(0.0..1e15).contains(it)) {
+        if let Some(wrong) = numbers.find(|number| !(0.0..1e15).contains(number)) {
             return Err(format!("{wrong} is neither a price nor a volume"));
         }
         for price in &mut self.cdn {
-            price.countries = price.countries.iter().map(|it| it.to_uppercase()).collect();
+            price.countries =
+                price.countries.iter().map(|country| country.to_uppercase()).collect();
         }
         self.check_regions().map(|()| self)
     }
@@ -71,19 +72,20 @@ impl Prices {
     fn check_regions(&self) -> Result<(), String> {
         let others = BTreeSet::new();
         let regions: BTreeSet<_> =
-            self.cdn.iter().map(|it| &it.countries).chain([&others]).collect();
+            self.cdn.iter().map(|price| &price.countries).chain([&others]).collect();
         let mut seen = BTreeSet::new();
         for region in regions {
             let steps = self.steps(region);
             let name = region.first().map_or("all other countries", String::as_str);
-            if steps.first().is_none_or(|it| it.from_gb > 0.0) {
+            if steps.first().is_none_or(|step| step.from_gb > 0.0) {
                 return Err(format!("`cdn` has no price from 0 GB on for {name}"));
             }
             if steps.windows(2).any(|pair| pair[0].from_gb == pair[1].from_gb) {
                 return Err(format!("`cdn` has two prices with the same `from_gb` for {name}"));
             }
             for country in region {
-                if country.len() != 2 || !country.bytes().all(|it| it.is_ascii_alphabetic()) {
+                if country.len() != 2 || !country.bytes().all(|letter| letter.is_ascii_alphabetic())
+                {
                     return Err(format!("`{country}` is not the code of a country, such as DE"));
                 }
                 if !seen.insert(country) {
@@ -97,27 +99,31 @@ impl Prices {
     }
 
     fn steps(&self, region: &BTreeSet<String>) -> Vec<&CdnPrice> {
-        let mut steps: Vec<_> = self.cdn.iter().filter(|it| it.countries == *region).collect();
+        let mut steps: Vec<_> =
+            self.cdn.iter().filter(|price| price.countries == *region).collect();
         steps.sort_by(|one, other| one.from_gb.total_cmp(&other.from_gb));
         steps
     }
 
     /// Returns whether any price depends on the volume.
     pub fn has_steps(&self) -> bool {
-        self.cdn.iter().any(|it| it.from_gb > 0.0)
+        self.cdn.iter().any(|price| price.from_gb > 0.0)
     }
 
     /// Returns the first country of a country's region; empty for all other countries.
     pub fn region_of(&self, country: &str) -> &str {
-        let own = self.cdn.iter().find(|it| it.countries.contains(country));
-        own.and_then(|it| it.countries.first()).map_or("", String::as_str)
+        let own = self.cdn.iter().find(|price| price.countries.contains(country));
+        own.and_then(|price| price.countries.first()).map_or("", String::as_str)
     }
 
     /// Returns what the CDN charges in a region. Each gigabyte has the price of the step that it is in.
     pub fn cdn_cost(&self, region: &str, bytes: f64) -> f64 {
-        let own = self.cdn.iter().find(|it| it.countries.contains(region));
-        let (mut cost, mut volume) = (0.0, bytes / GIGABYTE);
-        for step in self.steps(own.map_or(&BTreeSet::new(), |it| &it.countries)).into_iter().rev() {
+        let own = self.cdn.iter().find(|price| price.countries.contains(region));
+        let mut cost = 0.0;
+        let mut volume = bytes / GIGABYTE;
+        for step in
+            self.steps(own.map_or(&BTreeSet::new(), |price| &price.countries)).into_iter().rev()
+        {
             cost += (volume - step.from_gb).max(0.0) * step.per_gb;
             volume = volume.min(step.from_gb);
         }
@@ -127,10 +133,10 @@ impl Prices {
 
 impl From<v1::Prices> for Prices {
     fn from(prices: v1::Prices) -> Self {
-        let price = |it: v1::CdnPrice| CdnPrice {
-            countries: it.countries.into_iter().collect(),
-            from_gb: it.from_gb,
-            per_gb: it.per_gb,
+        let price = |price: v1::CdnPrice| CdnPrice {
+            countries: price.countries.into_iter().collect(),
+            from_gb: price.from_gb,
+            per_gb: price.per_gb,
         };
         Self {
             currency: prices.currency,
@@ -144,10 +150,10 @@ impl From<v1::Prices> for Prices {
 
 impl From<Prices> for v1::Prices {
     fn from(prices: Prices) -> Self {
-        let price = |it: CdnPrice| v1::CdnPrice {
-            countries: it.countries.into_iter().collect(),
-            from_gb: it.from_gb,
-            per_gb: it.per_gb,
+        let price = |price: CdnPrice| v1::CdnPrice {
+            countries: price.countries.into_iter().collect(),
+            from_gb: price.from_gb,
+            per_gb: price.per_gb,
         };
         Self {
             currency: prices.currency,

@@ -33,7 +33,7 @@ pub fn milliseconds(time: Timestamp) -> i64 {
 /// Formats a time to the second, in UTC. It is empty outside the years 0 to 9999.
 pub fn rfc3339(time: i64) -> String {
     let known = OffsetDateTime::from_unix_timestamp(time.div_euclid(1000)).ok();
-    known.and_then(|it| it.format(&Rfc3339).ok()).unwrap_or_default()
+    known.and_then(|date| date.format(&Rfc3339).ok()).unwrap_or_default()
 }
 
 /// Parses a time in RFC 3339.
@@ -44,6 +44,7 @@ pub fn parse(text: &str) -> Option<i64> {
 
 /// Returns the beginning of the calendar month that a time is in.
 pub fn month_of(time: i64) -> i64 {
-    let day = OffsetDateTime::from_unix_timestamp(time.div_euclid(1000)).map_or(1, |it| it.day());
+    let day =
+        OffsetDateTime::from_unix_timestamp(time.div_euclid(1000)).map_or(1, |date| date.day());
     floor(time, DAY) - i64::from(day - 1) * DAY
 }

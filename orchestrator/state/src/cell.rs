@@ -338,7 +338,8 @@ impl CellState {
 
     fn note_accusations(&mut self, entry: &Entry) {
         for accusation in &entry.accusations {
-            let (accuser, suspect) = (accusation.accuser, accusation.suspect);
+            let accuser = accusation.accuser;
+            let suspect = accusation.suspect;
             self.change_suspect(suspect, |suspects| {
                 suspects.note(accuser, suspect, entry.time);
             });

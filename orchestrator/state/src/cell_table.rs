@@ -114,15 +114,16 @@ impl CellTable {
         let random = peer.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
         let pick = |fits: &dyn Fn(&CellRecord) -> bool| {
             CellArea::of(locality).and_wider().find_map(|area| {
-                let mut fitting = self.cells.iter().filter(|it| it.area == area && fits(it));
+                let mut fitting = self.cells.iter().filter(|cell| cell.area == area && fits(cell));
                 let place = (random * fitting.clone().count() as u64) >> 32;
                 fitting.nth(usize::try_from(place).ok()?)
             })
         };
-        let chosen =
-            pick(&|it| it.phase != CellPhase::Closing && self.places.supplied.contains(&it.number))
-                .or_else(|| pick(&|it| it.phase == CellPhase::Open))
-                .or_else(|| pick(&|it| it.phase == CellPhase::Full));
+        let chosen = pick(&|cell| {
+            cell.phase != CellPhase::Closing && self.places.supplied.contains(&cell.number)
+        })
+        .or_else(|| pick(&|cell| cell.phase == CellPhase::Open))
+        .or_else(|| pick(&|cell| cell.phase == CellPhase::Full));
         chosen.map_or(0, |cell| cell.number)
     }
 

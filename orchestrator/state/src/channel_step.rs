@@ -58,7 +58,8 @@ pub fn delete_channel(channel: &ChannelId, shard: ShardId, incarnation: u64) -> 
 /// Returns the steps that free the name of a channel whose creation or deletion is unfinished.
 #[must_use]
 pub fn remove_channel(channel: &ChannelId, record: &DirectoryRecord) -> Vec<ChannelStep> {
-    let (channel, incarnation) = (channel.clone(), record.incarnation);
+    let channel = channel.clone();
+    let incarnation = record.incarnation;
     let delete = ShardOp::Delete { channel: channel.clone(), incarnation };
     let forget = MetaOp::ForgetChannel { channel, incarnation };
     vec![ChannelStep::Shard(record.shard, delete), ChannelStep::Meta(forget)]
@@ -142,8 +143,8 @@ mod tests {
                 self.take(steps);
             }
             assert!(unfinished_channels(&self.0, SHARD, &self.1).is_empty());
-            let listed = self.0.channels().get(&news()).map(|it| it.incarnation);
-            let made = self.1.channel(&news()).map(|it| it.settings.incarnation);
+            let listed = self.0.channels().get(&news()).map(|record| record.incarnation);
+            let made = self.1.channel(&news()).map(|channel| channel.settings.incarnation);
             assert_eq!(listed, made);
             made
         }

@@ -110,7 +110,8 @@ impl<'a> Reader<'a> {
 
     /// Reads a version and refuses every version except `known`.
     pub(super) fn version(&mut self, known: u16) -> Result<u16, DecodeError> {
-        let (what, version) = (self.what, self.take()?);
+        let what = self.what;
+        let version = self.take()?;
         if version == known {
             Ok(version)
         } else {

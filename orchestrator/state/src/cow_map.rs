@@ -30,7 +30,8 @@ struct Root<K, V> {
 
 impl<K, V> Default for CowMap<K, V> {
     fn default() -> Self {
-        let (firsts, chunks) = (Vec::new(), Vec::new());
+        let firsts = Vec::new();
+        let chunks = Vec::new();
         let root = Arc::new(Root { firsts, chunks });
         Self { root, len: 0 }
     }
@@ -166,7 +167,8 @@ mod tests {
             steps in proptest::collection::vec((0_u8..8, any::<u16>(), any::<u32>()), 1..3000),
             keys in prop_oneof![Just(40_u16), Just(700), Just(u16::MAX)],
         ) {
-            let (mut map, mut model) = (CowMap::default(), BTreeMap::new());
+            let mut map = CowMap::default();
+            let mut model = BTreeMap::new();
             let mut copies = Vec::new();
             for (kind, key, value) in steps {
                 let key = key % keys;
@@ -174,7 +176,8 @@ mod tests {
                     0..=3 => prop_assert_eq!(map.insert(key, value), model.insert(key, value)),
                     4 | 5 => prop_assert_eq!(map.remove(&key), model.remove(&key)),
                     6 => {
-                        let (one, other) = (map.get_mut(&key), model.get_mut(&key));
+                        let one = map.get_mut(&key);
+                        let other = model.get_mut(&key);
                         prop_assert_eq!(one.is_some(), other.is_some());
                         if let (Some(one), Some(other)) = (one, other) {
                             (*one, *other) = (value, value);

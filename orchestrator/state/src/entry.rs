@@ -240,7 +240,8 @@ pub(super) mod tests {
 
     /// Makes an entry with a value in every field.
     pub(crate) fn full() -> Entry {
-        let (one, other) = (PeerId(u64::MAX), PeerId(7));
+        let one = PeerId(u64::MAX);
+        let other = PeerId(7);
         let offer = Offer {
             role: PeerRole::Contributor,
             upload_bps: 4_000_000,
@@ -260,7 +261,8 @@ pub(super) mod tests {
             hold_until: Duration::ZERO,
             root_since: 12,
         };
-        let (track, stripe) = (TrackIndex(1), 0);
+        let track = TrackIndex(1);
+        let stripe = 0;
         Entry {
             policy: Some(Box::new(policy())),
             tracks: Some(vec![TrackRecord {

@@ -109,7 +109,8 @@ mod tests {
     #[test]
     fn a_pair_is_the_same_in_both_orders_and_expires_in_time() {
         let mut pairs = Pairs::default();
-        let (a, b) = (PeerId(1), PeerId(2));
+        let a = PeerId(1);
+        let b = PeerId(2);
         pairs.forbid_until(b, a, Duration::from_secs(5));
         assert!(!pairs.allowed(a, b));
         assert_eq!(pairs.expire(Duration::from_secs(4)), []);
@@ -120,7 +121,8 @@ mod tests {
     #[test]
     fn a_permanent_pair_never_expires() {
         let mut pairs = Pairs::default();
-        let (a, b) = (PeerId(1), PeerId(2));
+        let a = PeerId(1);
+        let b = PeerId(2);
         pairs.forbid_until(a, b, Duration::MAX);
         pairs.forbid_until(a, b, Duration::from_secs(1));
         assert_eq!(pairs.next_timeout(), None);

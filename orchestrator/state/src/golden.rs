@@ -47,7 +47,8 @@ fn create() -> ShardOp {
 }
 
 fn shard_ops() -> Vec<(&'static str, ShardOp)> {
-    let (channel, incarnation) = (news(), 7);
+    let channel = news();
+    let incarnation = 7;
     let state = Sealed::new(vec![4, 5]);
     vec![
         ("create", create()),
@@ -82,7 +83,8 @@ fn node(id: u64) -> (NodeId, NodeRecord) {
 
 /// The operations are in an order in which each can be applied.
 fn meta_ops() -> Vec<(&'static str, MetaOp)> {
-    let (channel, incarnation) = (news(), 7);
+    let channel = news();
+    let incarnation = 7;
     let cluster = ClusterRecord { id: "c0ffee".to_owned(), version: FIRST_FORMAT, shards: 16 };
     let (node, record) = node(1);
     let name = "ticket".to_owned();
@@ -111,7 +113,8 @@ fn meta_ops() -> Vec<(&'static str, MetaOp)> {
 /// Makes a shard that contains every kind of record.
 fn shard() -> ShardState {
     let mut shard = ShardState::default();
-    let (one, other) = (PeerId(7), PeerId(u64::MAX));
+    let one = PeerId(7);
+    let other = PeerId(u64::MAX);
     let mut entry = full();
     let offer = entry.peers[0].record.clone();
     let peers = [one, other].map(|peer| PeerChange { peer, record: offer.clone() });
@@ -135,7 +138,7 @@ fn shard() -> ShardState {
         shard_ops().pop().unwrap().1,
     ];
     let outcomes = shard.apply(&ShardEntry::new(AT.term, ops), AT);
-    assert!(outcomes.iter().all(|it| it.is_ok()), "{outcomes:?}");
+    assert!(outcomes.iter().all(|outcome| outcome.is_ok()), "{outcomes:?}");
     shard
 }
 
@@ -178,7 +181,7 @@ fn divided() -> ShardState {
     let mut shard = shard();
     let ops = vec![set_cells(1), start_cell(8), decide_in_cell(8)];
     let outcomes = shard.apply(&ShardEntry::new(AT.term, ops), AT);
-    assert!(outcomes.iter().all(|it| it.is_ok()), "{outcomes:?}");
+    assert!(outcomes.iter().all(|outcome| outcome.is_ok()), "{outcomes:?}");
     shard
 }
 
@@ -186,7 +189,8 @@ fn divided() -> ShardState {
 fn an_outline_has_no_peers_and_changes_only_with_the_channels() {
     let mut shard = divided();
     let outline = shard.outline();
-    let (whole, outlined) = (shard.channel(&news()).unwrap(), outline.channel(&news()).unwrap());
+    let whole = shard.channel(&news()).unwrap();
+    let outlined = outline.channel(&news()).unwrap();
     assert_eq!((&outlined.settings, &outlined.cells), (&whole.settings, &whole.cells));
     assert_eq!((whole.state.peer_count(), outlined.state.peer_count()), (2, 0));
     assert_eq!(outline.further_cells().count(), 0);
@@ -225,7 +229,7 @@ fn meta(more: Vec<MetaOp>) -> MetaState {
     ops.extend([MetaOp::AddNode { node, record }, MetaOp::RemoveNode { node }]);
     ops.extend(more);
     let outcomes = meta.apply(&MetaEntry::new(AT.term, ops), AT);
-    assert!(outcomes.iter().all(|it| it.is_ok()), "{outcomes:?}");
+    assert!(outcomes.iter().all(|outcome| outcome.is_ok()), "{outcomes:?}");
     meta
 }
 

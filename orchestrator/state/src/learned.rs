@@ -31,7 +31,8 @@ pub struct NatGroup {
 
 impl From<&PeerProfile> for NatGroup {
     fn from(profile: &PeerProfile) -> Self {
-        let (class, asn) = (profile.nat, profile.locality.asn);
+        let class = profile.nat;
+        let asn = profile.locality.asn;
         Self { class, asn }
     }
 }

@@ -133,7 +133,7 @@ impl Policy {
             max_relay_children: draft.max_children.unwrap_or(MAX_RELAY_CHILDREN),
             cdn_lease_bps: draft.cdn_lease_bps,
             // `validate` refuses numbers that do not fit.
-            stripes: draft.stripes.map_or(1, |it| u8::try_from(it).unwrap_or(1)),
+            stripes: draft.stripes.map_or(1, |stripes| u8::try_from(stripes).unwrap_or(1)),
             stripe_choice: match draft.stripes {
                 Some(_) => StripeChoice::Operator,
                 None => StripeChoice::Planner,

@@ -351,7 +351,7 @@ impl ShardState {
                 self.start_cell(cell, *incarnation, policy)
             }
             ShardOp::DeleteCell { cell, incarnation } => {
-                if self.cells.get(cell).is_some_and(|it| it.incarnation() == *incarnation) {
+                if self.cells.get(cell).is_some_and(|stored| stored.incarnation() == *incarnation) {
                     self.cells.remove(cell);
                 }
                 Ok(())
@@ -482,7 +482,8 @@ impl ShardChannel {
     }
 
     fn hash(&self, id: &ChannelId) -> StateHash {
-        let (kept, state) = (&self.signer_state, self.state.hash());
+        let kept = &self.signer_state;
+        let state = self.state.hash();
         let record = (id, &self.settings, self.lifecycle, kept, state);
         StateHash::of(Kind::Channel, &record)
     }

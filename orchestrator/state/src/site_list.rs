@@ -64,7 +64,9 @@ impl SiteList {
 
     /// Returns each subnet with the name of its site and its mode.
     pub fn subnets(&self) -> impl Iterator<Item = (IpNet, &str, SiteMode)> {
-        self.subnets.iter().filter_map(|(subnet, it)| Some((*subnet, self.name(it.site)?, it.mode)))
+        self.subnets
+            .iter()
+            .filter_map(|(subnet, entry)| Some((*subnet, self.name(entry.site)?, entry.mode)))
     }
 
     /// Returns the company's public addresses.
@@ -84,7 +86,7 @@ impl SiteList {
             core::iter::successors(Some(IpNet::from(address.to_canonical())), IpNet::supernet)
         };
         let is_believed =
-            !local.is_unspecified() && around(seen).any(|it| self.exits.contains(&it));
+            !local.is_unspecified() && around(seen).any(|network| self.exits.contains(&network));
         let addresses = is_believed.then_some(local.into()).into_iter().chain([seen]);
         addresses.flat_map(around).find_map(|subnet| self.subnets.get(&subnet).copied())
     }
@@ -132,7 +134,7 @@ mod tests {
         ] {
             let found = list.find(seen.parse().unwrap(), local.parse().unwrap());
             assert_eq!(
-                found.map(|it| (list.name(it.site).unwrap(), it.mode)),
+                found.map(|subnet| (list.name(subnet.site).unwrap(), subnet.mode)),
                 expected,
                 "{seen} {local}"
             );

@@ -115,10 +115,13 @@ impl<R: Read> SnapshotReader<R> {
             return Err(DecodeError::UnknownVersion { what, version }.into());
         }
         if found != kind {
-            let (what, kind) = (WHAT, found.into());
+            let what = WHAT;
+            let kind = found.into();
             return Err(DecodeError::UnknownKind { what, kind }.into());
         }
-        let (frame, at, hash) = (Vec::new(), 0, None);
+        let frame = Vec::new();
+        let at = 0;
+        let hash = None;
         Ok(Self { from, frame, at, hash })
     }
 
@@ -144,7 +147,8 @@ impl<R: Read> SnapshotReader<R> {
         let length = u32::from_le_bytes(read_array(&mut self.from)?) as usize;
         let checksum = u64::from_le_bytes(read_array(&mut self.from)?);
         if length > MAX_FRAME_BYTES {
-            let (what, bytes) = (WHAT, length);
+            let what = WHAT;
+            let bytes = length;
             return Err(DecodeError::TooLong { what, bytes }.into());
         }
         self.at = 0;

@@ -314,7 +314,8 @@ fn program(release: &str) -> Program {
 }
 
 fn cluster(id: &str, shards: u32) -> MetaOp {
-    let (id, version) = (id.to_owned(), 1);
+    let id = id.to_owned();
+    let version = 1;
     MetaOp::Initialise { cluster: ClusterRecord { id, version, shards } }
 }
 
@@ -501,7 +502,8 @@ fn a_snapshot_that_is_cut_off_or_garbled_is_an_error() {
         edges: vec![edge(1, 0, Some(Source::Cdn)), edge(2, 0, under(1))],
         ..Entry::new(7, Duration::from_secs(1))
     };
-    let (id, entry) = (channel("news"), decided);
+    let id = channel("news");
+    let entry = decided;
     assert!(apply_one(&mut shard, ShardOp::Decide { cell: id.cell(0), entry }).is_ok());
     let mut meta_bytes = Vec::new();
     some_meta().write_snapshot(&mut meta_bytes).unwrap();

@@ -25,8 +25,9 @@ impl WebsiteHost {
 
     /// Completes the home page. It omits the streams that need a token.
     pub(crate) fn home_page(&self, page: &str, website: &Website) -> String {
-        let listed = website.streams.iter().filter(|it| !it.is_placeholder());
-        let listed = listed.filter(|it| it.password.is_some() || self.is_public(&it.name));
+        let listed = website.streams.iter().filter(|stream| !stream.is_placeholder());
+        let listed =
+            listed.filter(|stream| stream.password.is_some() || self.is_public(&stream.name));
         let list = match listed.map(item).collect::<String>().as_str() {
             "" => "<p>To watch a stream here, you need its link.</p>".to_owned(),
             items => format!("<ul class=\"streams\">{items}</ul>"),
@@ -45,14 +46,15 @@ fn head(title: &str, description: &str, image: &str) -> String {
         ("property=\"og:description\"", description),
         ("property=\"og:image\"", image),
     ];
-    let tags = tags.into_iter().filter(|it| !it.1.is_empty());
+    let tags = tags.into_iter().filter(|tag| !tag.1.is_empty());
     let tags = tags.map(|(key, text)| format!("<meta {key} content=\"{}\" />", escaped(text)));
     format!("<title>{}</title>{}", escaped(title), Vec::from_iter(tags).concat())
 }
 
 fn item(stream: &Stream) -> String {
     let image = poster_path(stream).map(|path| format!("<img src=\"{path}\" alt=\"\" />"));
-    let (name, image) = (&stream.name, image.unwrap_or_default());
+    let name = &stream.name;
+    let image = image.unwrap_or_default();
     let [title, text] = [stream.shown_title(), &stream.description].map(escaped);
     format!(
         "<li><a href=\"/watch/{name}\" data-channel=\"{name}\">{image}<h2>{title}</h2><p>{text}</p></a></li>"

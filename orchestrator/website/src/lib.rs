@@ -85,7 +85,9 @@ impl WebsiteHost {
         });
         let folder = folder.map(|path| Folder(path.to_owned()));
         Arc::new(Self {
-            website: Mutex::new(folder.as_ref().and_then(|it| it.load().ok()?).map(Arc::new)),
+            website: Mutex::new(
+                folder.as_ref().and_then(|folder| folder.load().ok()?).map(Arc::new),
+            ),
             folder: folder.map(tokio::sync::Mutex::new),
             uplink: Mutex::default(),
             capacity_bps: config.limits.origin_capacity_bps,
@@ -96,7 +98,7 @@ impl WebsiteHost {
             api: Opaque::new(node.channel_api()),
             guesses: Default::default(),
             posters: Default::default(),
-            web_server: config.web_server.as_ref().map(|it| it.url.clone()),
+            web_server: config.web_server.as_ref().map(|server| server.url.clone()),
             archive: Arc::new(archive.unwrap_or_default()),
             playlists: Mutex::default(),
             recording_problem: Mutex::default(),
@@ -190,7 +192,7 @@ async fn blocking<T: Send + 'static>(
 
 fn json(answer: Result<Value, Status>) -> Response {
     let headers = [(CONTENT_TYPE, "application/json"), (CACHE_CONTROL, "no-store")];
-    answer.map(|it| (headers, it.to_string())).map_err(|it| refusal(&it)).into_response()
+    answer.map(|json| (headers, json.to_string())).map_err(|error| refusal(&error)).into_response()
 }
 
 fn poster_path(stream: &espalier_website::Stream) -> Option<String> {

@@ -50,18 +50,20 @@ impl WebsiteHost {
     fn overview(&self, head: &Parts) -> Result<Value, Status> {
         let Some(website) = self.website() else { return Ok(Value::Null) };
         let caller = self.manager(head)?;
-        let is_own = |it: &&Stream| it.name.parse().is_ok_and(|id| caller.grant.reaches(&id));
-        let streams = website.streams.iter().filter(is_own).filter(|it| !it.is_placeholder());
+        let is_own =
+            |stream: &&Stream| stream.name.parse().is_ok_and(|id| caller.grant.reaches(&id));
+        let streams =
+            website.streams.iter().filter(is_own).filter(|stream| !stream.is_placeholder());
         Ok(json!({
             "capacity_bps": self.capacity_bps,
             "uplink_bps": espalier_orchestrator_node::lock(&self.uplink).bps(),
             "storage": {
-                "used_bytes": self.archive.all().iter().map(|it| it.bytes).sum::<u64>(),
+                "used_bytes": self.archive.all().iter().map(|recording| recording.bytes).sum::<u64>(),
                 "limit_bytes": website.recording_limit_bytes(),
                 "free_bytes": self.archive.free_bytes(),
                 "problem": *espalier_orchestrator_node::lock(&self.recording_problem),
             },
-            "streams": Vec::from_iter(streams.map(|it| self.describe(&website, it))),
+            "streams": Vec::from_iter(streams.map(|stream| self.describe(&website, stream))),
         }))
     }
 
@@ -81,25 +83,30 @@ impl WebsiteHost {
             "is_recorded": stream.is_recorded,
             "recordings": self.recordings(website, stream),
             "download_token": issue(&self.access.keys.borrow().issuer, &claims).ok(),
-            "now": self.channel(&stream.name).map(|it| figures(&it, stream)),
+            "now": self.channel(&stream.name).map(|channel| figures(&channel, stream)),
         })
     }
 
     /// Lists a stream's recordings, newest first.
     fn recordings(&self, website: &Website, stream: &Stream) -> Vec<Value> {
         let next = self.archive.beyond(website.recording_limit_bytes() / 100 * WARNING_PERCENT);
-        let own = self.archive.all().into_iter().rev().filter(|it| it.stream == stream.name);
-        Vec::from_iter(own.map(|it| {
+        let own = self
+            .archive
+            .all()
+            .into_iter()
+            .rev()
+            .filter(|recording| recording.stream == stream.name);
+        Vec::from_iter(own.map(|recording| {
             json!({
-                "id": it.id,
-                "title": it.title,
-                "link": format!("https://{}/watch/{}", website.name, it.id),
-                "download": it.path("download"),
-                "started_ms": it.started_ms,
-                "duration_ms": it.duration_ms(),
-                "bytes": it.bytes,
-                "has_ended": it.has_ended,
-                "is_deleted_next": next.iter().any(|old| old.id == it.id),
+                "id": recording.id,
+                "title": recording.title,
+                "link": format!("https://{}/watch/{}", website.name, recording.id),
+                "download": recording.path("download"),
+                "started_ms": recording.started_ms,
+                "duration_ms": recording.duration_ms(),
+                "bytes": recording.bytes,
+                "has_ended": recording.has_ended,
+                "is_deleted_next": next.iter().any(|old| old.id == recording.id),
             })
         }))
     }
@@ -120,16 +127,17 @@ impl WebsiteHost {
 
     async fn change(&self, name: String, head: &Parts, body: Body) -> Result<Value, Status> {
         let unknown = || Status::not_found("the site has no such stream");
-        let (caller, id) = (self.manager(head)?, name.parse::<ChannelId>().map_err(|_| unknown())?);
+        let caller = self.manager(head)?;
+        let id = name.parse::<ChannelId>().map_err(|_| unknown())?;
         caller.may_reach(&id)?;
         let body = to_bytes(body, MAX_POSTER_BYTES).await;
         let body =
             body.map_err(|_| Status::invalid_argument("the upload exceeds 10 MB or broke off"))?;
         let parsed = match head.uri.path().starts_with("/website/posters/") {
-            true => Poster::new(body.into()).map(|it| (Change::default(), Some(it))),
-            false => {
-                serde_json::from_slice(&body).map(|it| (it, None)).map_err(|it| it.to_string())
-            }
+            true => Poster::new(body.into()).map(|poster| (Change::default(), Some(poster))),
+            false => serde_json::from_slice(&body)
+                .map(|change| (change, None))
+                .map_err(|error| error.to_string()),
         };
         let (change, poster) = parsed.map_err(Status::invalid_argument)?;
         let turn = self.folder.as_ref().ok_or_else(no_website)?.lock().await;
@@ -137,9 +145,13 @@ impl WebsiteHost {
         let store = move || {
             let before = folder.load()?.ok_or_else(no_website)?;
             let mut website = before.clone();
-            let stream =
-                website.streams.iter_mut().find(|it| it.name == name).ok_or_else(unknown)?;
-            stream.poster = poster.as_ref().map(|it| it.file.clone()).or(stream.poster.take());
+            let stream = website
+                .streams
+                .iter_mut()
+                .find(|stream| stream.name == name)
+                .ok_or_else(unknown)?;
+            stream.poster =
+                poster.as_ref().map(|poster| poster.file.clone()).or(stream.poster.take());
             change
                 .apply(stream)
                 .and_then(|()| website.check())
@@ -170,10 +182,10 @@ async fn remove(host: State<Arc<WebsiteHost>>, Path(id): Path<String>, head: Par
 
 fn figures(channel: &Channel, stream: &Stream) -> Value {
     // The signer knows a bitrate only if it reads the segments.
-    [User::Viewer, User::OfAll].into_iter().for_each(|it| channel.demand.note(it));
+    [User::Viewer, User::OfAll].into_iter().for_each(|user| channel.demand.note(user));
     let status = channel.signer.status();
-    let tracks = || status.tracks.iter().filter(|it| !it.index.is_parts());
-    let rates = tracks().map(|it| it.sustained_bps);
+    let tracks = || status.tracks.iter().filter(|track| !track.index.is_parts());
+    let rates = tracks().map(|track| track.sustained_bps);
     let has_one_rendition = stream.origin.is_none() && !stream.has_lower_rendition;
     json!({
         "channel": channel.id.as_str(),
@@ -186,7 +198,7 @@ fn figures(channel: &Channel, stream: &Stream) -> Value {
         },
         "problem": status.origin.problem,
         "bitrate_bps": if has_one_rendition { rates.sum() } else { rates.max().unwrap_or(0) },
-        "keyframe_seconds": tracks().map(|it| it.target_duration.as_secs()).max(),
+        "keyframe_seconds": tracks().map(|track| track.target_duration.as_secs()).max(),
         "viewers": channel.viewers(),
         "sharing": channel.peers(),
     })

@@ -48,7 +48,8 @@ impl TestWebsite {
     }
 
     async fn behind(web_server: &str) -> Self {
-        let (folder, mut website) = (tempfile::tempdir().unwrap(), Website::new(true));
+        let folder = tempfile::tempdir().unwrap();
+        let mut website = Website::new(true);
         (website.name, website.streams) =
             ("tv.localhost".into(), ["club", "youth"].map(Stream::new).into());
         Folder(folder.path().into()).store(None, &website, None).unwrap();
@@ -56,7 +57,8 @@ impl TestWebsite {
     }
 
     async fn open(folder: tempfile::TempDir, web_server: &str) -> Self {
-        let (mut config, check) = (NodeConfig::dev(), nowhere());
+        let mut config = NodeConfig::dev();
+        let check = nowhere();
         config.web_server = Some(WebServerConfig {
             url: web_server.parse().unwrap(),
             upstream: None,
@@ -86,7 +88,8 @@ impl TestWebsite {
             let token = self.node.node.admin_token().unwrap();
             let website = value(self.request(Method::GET, "/website").bearer_auth(token)).await;
             let all = website["streams"][0]["recordings"].as_array().unwrap();
-            let lengths = all.iter().map(|it| it["duration_ms"].as_u64().unwrap() / 1_000);
+            let lengths =
+                all.iter().map(|recording| recording["duration_ms"].as_u64().unwrap() / 1_000);
             let id = |n: usize| all[n]["id"].as_str().unwrap().to_owned();
             lengths.eq(seconds).then(|| std::array::from_fn(id))
         })
@@ -246,8 +249,8 @@ async fn a_recording_outlasts_a_restart_and_ends_with_its_show() {
         assert_eq!(send(website.recorded(&id, file)).await.0, 404, "{file}");
     }
 
-    let (path, admin) =
-        (format!("/website/recordings/{id}"), website.node.node.admin_token().unwrap());
+    let path = format!("/website/recordings/{id}");
+    let admin = website.node.node.admin_token().unwrap();
     let delete = || website.request(Method::DELETE, &path);
     assert_eq!(send(delete().bearer_auth(admin)).await.0, 400);
     first.store(100, Ordering::Relaxed);
@@ -312,7 +315,8 @@ async fn pages_have_a_limit_and_the_status_names_it() {
     let mut config = NodeConfig::dev();
     config.limits.calls_per_second_per_address = 1;
     let node = node_with(config, None).await;
-    let (client, page) = (reqwest::Client::new(), format!("{}/watch/news", node.node.endpoint()));
+    let client = reqwest::Client::new();
+    let page = format!("{}/watch/news", node.node.endpoint());
     let mut statuses = Vec::new();
     for _ in 0..100 {
         statuses.push(client.get(&page).send().await.unwrap().status().as_u16());

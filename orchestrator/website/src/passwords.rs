@@ -86,14 +86,15 @@ impl WebsiteHost {
         website: &Website,
         stream: &Stream,
     ) -> Result<(), Status> {
-        let (name, wanted) = (&stream.name, stream.password.as_ref().map(Password::id));
-        let record = self.directory.find(name).ok().map(|it| it.record.borrow().clone());
-        let mut labels = record.as_ref().map(|it| it.labels.clone()).unwrap_or_default();
-        let (source, known) =
-            (website.source(stream), record.as_ref().map(|it| it.origin_uri.clone()));
+        let name = &stream.name;
+        let wanted = stream.password.as_ref().map(Password::id);
+        let record = self.directory.find(name).ok().map(|channel| channel.record.borrow().clone());
+        let mut labels = record.as_ref().map(|record| record.labels.clone()).unwrap_or_default();
+        let source = website.source(stream);
+        let known = record.as_ref().map(|record| record.origin_uri.clone());
         // A channel that the user has created gets the password too, but keeps its URL.
         let foreign =
-            known.clone().filter(|it| *it != source && !labels.contains_key(WEBSITE_LABEL));
+            known.clone().filter(|url| *url != source && !labels.contains_key(WEBSITE_LABEL));
         labels.extend(foreign.is_none().then(|| (WEBSITE_LABEL.to_owned(), String::new())));
         let origin_uri = foreign.unwrap_or(source);
         let has_moved = wanted.is_some() && known.as_ref() != Some(&origin_uri);

@@ -35,21 +35,23 @@ struct Listing {
 impl WebsiteHost {
     /// Records the streams, and deletes what exceeds the limit, as long as the node has a website.
     pub(crate) async fn keep_recording(self: Arc<Self>) {
-        let (mut missing_since, mut pending) = (HashMap::new(), HashMap::new());
+        let mut missing_since = HashMap::new();
+        let mut pending = HashMap::new();
         let mut round_end = Instant::now();
         while self.folder.is_some() {
             sleep_until(round_end).await;
             round_end = Instant::now() + POLL_INTERVAL;
             let Some(website) = self.website() else { continue };
             // A slow request continues in the next round, so that it does not delay the other streams.
-            let listings = join_all(website.streams.iter().map(|it| {
-                let request = pending.remove(&it.name);
-                let mut request = request.unwrap_or_else(|| self.listing(it.clone()).boxed());
+            let listings = join_all(website.streams.iter().map(|stream| {
+                let request = pending.remove(&stream.name);
+                let mut request = request.unwrap_or_else(|| self.listing(stream.clone()).boxed());
                 async move { timeout_at(round_end, &mut request).await.map_err(|_| request) }
             }));
             let listings = listings.await;
             pending.clear();
-            let (before, mut outcome) = (std::mem::take(&mut missing_since), Ok(()));
+            let before = std::mem::take(&mut missing_since);
+            let mut outcome = Ok(());
             for (stream, listing) in website.streams.iter().zip(listings) {
                 let since = before.get(&stream.name).copied().unwrap_or_else(Instant::now);
                 if let Err(request) = listing {
@@ -64,7 +66,7 @@ impl WebsiteHost {
                 }
             }
             let problem = outcome.and(self.tidy(&website).await).err();
-            let problem = problem.map(|it| it.message().to_owned());
+            let problem = problem.map(|status| status.message().to_owned());
             if let (Some(error), None) = (&problem, &*lock(&self.recording_problem)) {
                 tracing::warn!(error, "a stream is not being recorded");
             }
@@ -82,13 +84,14 @@ impl WebsiteHost {
             let Playlist::Media(media) = self.playlist(&track.uri).await? else { return None };
             tracks.push(media);
         }
-        let names = Vec::from_iter((0..tracks.len()).map(|it| it.to_string()));
+        let names = Vec::from_iter((0..tracks.len()).map(|index| index.to_string()));
         let master = master.playlist(&Vec::from_iter(names.iter().map(String::as_str)));
         Some(Listing { master, tracks })
     }
 
     async fn playlist(&self, uri: &str) -> Option<Playlist> {
-        let (origins, variables) = (self.directory.origins(), Default::default());
+        let origins = self.directory.origins();
+        let variables = Default::default();
         timeout(LISTING_TIMEOUT, Box::pin(origins.listing(uri, &variables))).await.ok()?.ok()
     }
 
@@ -98,17 +101,19 @@ impl WebsiteHost {
         stream: &Stream,
         live: &Listing,
     ) -> Result<(), Status> {
-        let listed = live.tracks.first().map_or(&[][..], |it| &it.segments);
+        let listed = live.tracks.first().map_or(&[][..], |track| &track.segments);
         let newest = self.archive.newest(&stream.name);
-        let last = newest.and_then(|old| listed.iter().position(|it| it.uri == old.last_uri));
+        let last =
+            newest.and_then(|old| listed.iter().position(|segment| segment.uri == old.last_uri));
         if last.is_none() {
             self.end_recording(stream).await?;
         }
-        let new = listed.iter().skip(last.map_or(0, |it| it + 1));
-        for segments in new.filter_map(|it| live.segments(it.sequence)) {
+        let new = listed.iter().skip(last.map_or(0, |position| position + 1));
+        for segments in new.filter_map(|segment| live.segments(segment.sequence)) {
             // A show that outgrows the limit is split, so that only its oldest part has to go.
-            let continued = self.running(&stream.name).filter(|it| {
-                it.bytes < website.recording_limit_bytes() / 2 && it.duration_ms() < MAX_DURATION_MS
+            let continued = self.running(&stream.name).filter(|recording| {
+                recording.bytes < website.recording_limit_bytes() / 2
+                    && recording.duration_ms() < MAX_DURATION_MS
             });
             if continued.is_none() {
                 self.end_recording(stream).await?;
@@ -123,7 +128,8 @@ impl WebsiteHost {
 
     /// Adds one segment to each track.
     async fn append(&self, mut recording: Recording, segments: &[&Segment]) -> Result<(), Status> {
-        let (number, mut files) = (recording.segments(), Vec::new());
+        let number = recording.segments();
+        let mut files = Vec::new();
         for (track, segment) in segments.iter().enumerate() {
             if let (0, Some(init)) = (number, &segment.init) {
                 files.push((recording.file(track, None), self.fetch(&init.uri).await?));
@@ -134,7 +140,7 @@ impl WebsiteHost {
             durations
                 .push(u64::try_from((segment.duration.as_micros() + 500) / 1_000).unwrap_or(0));
         }
-        recording.bytes += files.iter().map(|it| it.1.len() as u64).sum::<u64>();
+        recording.bytes += files.iter().map(|file| file.1.len() as u64).sum::<u64>();
         recording.last_uri.clone_from(&segments[0].uri);
         let archive = Arc::clone(&self.archive);
         Ok(blocking(move || archive.store(recording, &files)).await??)
@@ -145,7 +151,7 @@ impl WebsiteHost {
     }
 
     pub(super) fn running(&self, stream: &str) -> Option<Arc<Recording>> {
-        self.archive.newest(stream).filter(|it| !it.has_ended)
+        self.archive.newest(stream).filter(|recording| !recording.has_ended)
     }
 
     async fn end_recording(&self, stream: &Stream) -> Result<(), Status> {
@@ -180,14 +186,15 @@ impl WebsiteHost {
 impl Listing {
     /// Returns a segment of each track, if all have this one.
     fn segments(&self, sequence: u64) -> Option<Vec<&Segment>> {
-        let is_wanted = |it: &&Segment| it.sequence == sequence && !it.gap;
+        let is_wanted = |segment: &&Segment| segment.sequence == sequence && !segment.gap;
         self.tracks.iter().map(|track| track.segments.iter().find(is_wanted)).collect()
     }
 
     /// Returns an empty recording that begins with a segment of the first track.
     fn recording(&self, stream: &Stream, first: &Segment) -> Recording {
-        let since = self.tracks[0].segments.iter().filter(|it| it.sequence >= first.sequence);
-        let started = time() - since.map(|it| it.duration).sum::<Duration>();
+        let since =
+            self.tracks[0].segments.iter().filter(|segment| segment.sequence >= first.sequence);
+        let started = time() - since.map(|segment| segment.duration).sum::<Duration>();
         let started = started.duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
         Recording {
             started_ms: i64::try_from(started.as_millis()).unwrap_or(0),

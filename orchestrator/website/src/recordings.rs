@@ -47,14 +47,14 @@ pub(super) struct Compressed {
 impl WebsiteHost {
     /// Returns the name of the stream behind a link, which may be that of a recording.
     pub(super) fn stream_of(&self, name: &str) -> String {
-        self.archive.get(name).map_or_else(|| name.to_owned(), |it| it.stream.clone())
+        self.archive.get(name).map_or_else(|| name.to_owned(), |recording| recording.stream.clone())
     }
 
     /// Describes a recording to a caller who may watch its stream. The token is the caller's own, for
     /// the recording's channel.
     pub(super) fn for_viewer(&self, recording: &Recording, headers: &HeaderMap) -> Value {
         let shown = self.access.claims(headers, false).ok();
-        let token = shown.filter(|it| it.channel == recording.stream).and_then(|shown| {
+        let token = shown.filter(|claims| claims.channel == recording.stream).and_then(|shown| {
             let new = Claims::new(&recording.id, time(), Default::default());
             let claims = Claims { id: shown.id, expires_at: shown.expires_at, ..new };
             issue(&self.access.keys.borrow().issuer, &claims).ok()
@@ -76,14 +76,15 @@ impl WebsiteHost {
             let Some((stream, source)) = website.stream(&recording.stream).zip(source) else {
                 continue;
             };
-            let password = stream.password.as_ref().map(|it| (PASSWORD_LABEL, it.id()));
+            let password = stream.password.as_ref().map(|password| (PASSWORD_LABEL, password.id()));
             let labels =
                 [(WEBSITE_LABEL, ""), (RECORDING_LABEL, &stream.name)].into_iter().chain(password);
             let labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
             let is_public = self.is_open(website, stream);
             let is_current = self.directory.find(&recording.id).is_ok_and(|channel| {
                 let known = channel.record.borrow();
-                known.labels.get(PASSWORD_LABEL).map(String::as_str) == password.map(|it| it.1)
+                known.labels.get(PASSWORD_LABEL).map(String::as_str)
+                    == password.map(|label| label.1)
                     && known.origin_uri == source
                     && known.policy.public() == is_public
             });
@@ -107,7 +108,7 @@ impl WebsiteHost {
         let url = StreamUrl::parse(&website.source(stream));
         stream.password.is_none()
             && self.is_public(&stream.name)
-            && url.is_some_and(|it| self.privacy.at(&it, false).is_empty())
+            && url.is_some_and(|url| self.privacy.at(&url, false).is_empty())
     }
 
     async fn serve(&self, id: &str, file: &str, head: &Parts) -> Result<Response, Status> {
@@ -120,7 +121,8 @@ impl WebsiteHost {
             let url = self.url(&head.uri.to_string()).ok_or_else(not_found)?;
             cookie = admit(&self.access, &channel, Some(id), &url, &head.headers)?;
         }
-        let header = |name| head.headers.get(name).and_then(|it| it.to_str().ok()).unwrap_or("");
+        let header =
+            |name| head.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or("");
         let answer = if file == "index.m3u8" {
             Some(([(CONTENT_TYPE, PLAYLIST)], recording.master.clone()).into_response())
         } else if let Some(Ok(track)) = file.strip_suffix("/index.m3u8").map(str::parse) {
@@ -130,7 +132,7 @@ impl WebsiteHost {
         } else {
             self.segment(&recording, file, header(RANGE)).await
         };
-        let cookie = cookie.map(|it| [(http::header::SET_COOKIE, it)]);
+        let cookie = cookie.map(|cookie| [(http::header::SET_COOKIE, cookie)]);
         // No shared cache may keep a file, because the stream can get a password later.
         Ok((cookie, [(CACHE_CONTROL, "private, no-cache")], answer.ok_or_else(not_found)?)
             .into_response())
@@ -141,15 +143,18 @@ impl WebsiteHost {
         if !gzip {
             return Some((headers, shown.playlist(track, &start_time(shown))?).into_response());
         }
-        let (recording, mut known) = (Arc::downgrade(shown), lock(&self.playlists));
-        let is_wanted = |it: &&Compressed| it.track == track && it.recording.ptr_eq(&recording);
+        let recording = Arc::downgrade(shown);
+        let mut known = lock(&self.playlists);
+        let is_wanted = |playlist: &&Compressed| {
+            playlist.track == track && playlist.recording.ptr_eq(&recording)
+        };
         let bytes = match known.iter().find(is_wanted) {
             Some(found) => found.bytes.clone(),
             None => {
                 let mut encoder = GzEncoder::new(Vec::new(), Default::default());
                 encoder.write_all(shown.playlist(track, &start_time(shown))?.as_bytes()).ok()?;
                 let bytes = Bytes::from(encoder.finish().ok()?);
-                known.retain(|it| it.recording.strong_count() > 0);
+                known.retain(|playlist| playlist.recording.strong_count() > 0);
                 known.push(Compressed { recording, track, bytes: bytes.clone() });
                 bytes
             }
@@ -176,13 +181,16 @@ impl WebsiteHost {
         let time = start_time(&recording).replace(':', "");
         let name = format!("{}-{time:.17}Z.{}", recording.stream, recording.extension());
         let attachment = (CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\""));
-        let (headers, archive) = ([media_type(&recording), attachment], Arc::clone(&self.archive));
+        let headers = [media_type(&recording), attachment];
+        let archive = Arc::clone(&self.archive);
         let pieces = std::iter::once(None).chain((0..recording.segments()).map(Some));
         let pieces = futures::stream::iter(pieces).then(move |piece| {
-            let (archive, recording) = (Arc::clone(&archive), Arc::clone(&recording));
+            let archive = Arc::clone(&archive);
+            let recording = Arc::clone(&recording);
             blocking(move || archive.download(&recording, piece))
         });
-        (headers, Body::from_stream(pieces.map(|it| it.map_err(io::Error::other)?))).into_response()
+        (headers, Body::from_stream(pieces.map(|piece| piece.map_err(io::Error::other)?)))
+            .into_response()
     }
 }
 
@@ -191,7 +199,7 @@ pub(super) async fn file(
     Path((id, file)): Path<(String, String)>,
     head: Parts,
 ) -> Response {
-    host.serve(&id, &file, &head).await.map_err(|it| refusal(&it)).into_response()
+    host.serve(&id, &file, &head).await.map_err(|error| refusal(&error)).into_response()
 }
 
 pub(super) fn not_found() -> Status {
@@ -210,5 +218,5 @@ fn start_time(recording: &Recording) -> String {
 fn byte_range(header: &str, length: u64) -> Option<Range<u64>> {
     let (first, last) = header.strip_prefix("bytes=")?.split_once('-')?;
     let last = if last.is_empty() { length } else { last.parse().ok()? };
-    Some(first.parse().ok()?..last.saturating_add(1).min(length)).filter(|it| !it.is_empty())
+    Some(first.parse().ok()?..last.saturating_add(1).min(length)).filter(|range| !range.is_empty())
 }

@@ -33,7 +33,7 @@ async fn home(State(website_host): State<Arc<WebsiteHost>>, head: Parts) -> Resp
     let host = head.uri.host().or_else(|| head.headers.get(HOST)?.to_str().ok()?.split(':').next());
     match website_host
         .website()
-        .filter(|website| host.is_some_and(|it| it.eq_ignore_ascii_case(&website.name)))
+        .filter(|website| host.is_some_and(|host| host.eq_ignore_ascii_case(&website.name)))
     {
         Some(website) => {
             PLAYER.written(website_host.home_page(&PLAYER.text("home.html"), &website))

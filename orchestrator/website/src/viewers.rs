@@ -38,7 +38,9 @@ impl WebsiteHost {
             // Like its session, a page goes on after its token has expired.
             let claims = || self.access.claims(headers, true);
             record.policy.public()
-                || claims().is_ok_and(|it| it.channel == name && record.admit(&it, None).is_ok())
+                || claims().is_ok_and(|claims| {
+                    claims.channel == name && record.admit(&claims, None).is_ok()
+                })
         })
     }
 
@@ -53,31 +55,33 @@ impl WebsiteHost {
     /// Returns what the caller may know about a stream or a recording.
     pub(super) async fn about(&self, link: &str, headers: &HeaderMap) -> Value {
         let replay = self.archive.get(link);
-        let name = replay.as_ref().map_or(link, |it| &it.stream);
-        let (website, channel) = (self.website(), self.admitted(name, headers));
-        let stream = website.as_ref().and_then(|it| it.stream(name));
-        let access = match stream.and_then(|it| it.password.as_ref()) {
+        let name = replay.as_ref().map_or(link, |recording| &recording.stream);
+        let website = self.website();
+        let channel = self.admitted(name, headers);
+        let stream = website.as_ref().and_then(|website| website.stream(name));
+        let access = match stream.and_then(|stream| stream.password.as_ref()) {
             Some(_) => "password",
             None if self.is_public(name) => "public",
             None => "token",
         };
         let stream = stream.filter(|_| access != "token" || channel.is_some());
         let listed = self.channel(name).filter(|_| stream.is_some() || channel.is_some());
-        let shares = website.as_ref().is_some_and(|it| it.shares_by_default);
+        let shares = website.as_ref().is_some_and(|website| website.shares_by_default);
         let is_admitted = access == "public" || channel.is_some();
-        let title = stream.map(|it| replay.as_ref().map_or(it.shown_title(), |old| &old.title));
+        let title =
+            stream.map(|stream| replay.as_ref().map_or(stream.shown_title(), |old| &old.title));
         let recording = replay.clone().or_else(|| self.running(name)).filter(|_| is_admitted);
         json!({
             "stream": name,
-            "recording": recording.map(|it| self.for_viewer(&it, headers)),
+            "recording": recording.map(|recording| self.for_viewer(&recording, headers)),
             "title": title.unwrap_or(name),
-            "description": stream.map_or("", |it| &it.description),
+            "description": stream.map_or("", |stream| &stream.description),
             "poster": stream.and_then(poster_path),
             "sharing": if shares { "default" } else { "ask" },
             "access": access,
             "admitted": is_admitted,
-            "viewers": channel.as_ref().filter(|_| replay.is_none()).map(|it| it.viewers()),
-            "origin_full": if let Some(it) = &channel { self.is_full(it).await } else { false },
+            "viewers": channel.as_ref().filter(|_| replay.is_none()).map(|channel| channel.viewers()),
+            "origin_full": if let Some(channel) = &channel { self.is_full(channel).await } else { false },
             "last_live_seconds": listed.as_deref().and_then(seconds_since_live),
         })
     }
@@ -98,7 +102,7 @@ fn seconds_since_live(channel: &Channel) -> Option<u64> {
 
 fn parameter(head: &Parts, name: &str) -> Option<String> {
     let mut pairs = url::form_urlencoded::parse(head.uri.query()?.as_bytes());
-    pairs.find(|it| it.0 == name).map(|it| it.1.into_owned())
+    pairs.find(|pair| pair.0 == name).map(|pair| pair.1.into_owned())
 }
 
 async fn state(State(host): State<Arc<WebsiteHost>>, head: Parts) -> Response {
@@ -120,11 +124,11 @@ async fn log_in(State(host): State<Arc<WebsiteHost>>, head: Parts, guess: String
 
 async fn poster(State(host): State<Arc<WebsiteHost>>, Path(file): Path<String>) -> Response {
     let read = async {
-        let website = host.website().filter(|it| it.has_poster(&file))?;
+        let website = host.website().filter(|website| website.has_poster(&file))?;
         let mut posters = host.posters.lock().await;
         if !posters.contains_key(&file) {
             let path = host.folder.as_ref()?.lock().await.0.join(&file);
-            posters.retain(|it, _| website.has_poster(it));
+            posters.retain(|name, _| website.has_poster(name));
             posters.insert(file.clone(), blocking(|| std::fs::read(path)).await.ok()?.ok()?.into());
         }
         posters.get(&file).cloned()

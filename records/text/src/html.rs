@@ -28,8 +28,10 @@ type Series<'a> = (&'a str, &'a dyn Fn(&v1::Usage) -> f64);
 /// Returns the page.
 pub fn page(report: &v1::ChannelReport) -> String {
     let title = escaped(&text::title(report));
-    let warnings =
-        report.warnings.iter().map(|it| format!("<p class=\"problem\">{}</p>", escaped(it)));
+    let warnings = report
+        .warnings
+        .iter()
+        .map(|warning| format!("<p class=\"problem\">{}</p>", escaped(warning)));
     let head = format!(
         "<h1>{title}</h1>{}{}{}",
         if report.steps.is_empty() { String::new() } else { leading(report) },
@@ -43,8 +45,12 @@ pub fn page(report: &v1::ChannelReport) -> String {
     }
     if !report.steps.is_empty() {
         sections.extend(plots(report));
-        let by = |it: &v1::Breakdown| {
-            format!("<h2>By {}</h2>{}", escaped(&it.dimension), table(&text::breakdown(it)))
+        let by = |breakdown: &v1::Breakdown| {
+            format!(
+                "<h2>By {}</h2>{}",
+                escaped(&breakdown.dimension),
+                table(&text::breakdown(breakdown))
+            )
         };
         sections.extend(report.breakdowns.iter().map(by));
     }
@@ -53,8 +59,10 @@ pub fn page(report: &v1::ChannelReport) -> String {
 
 /// Returns a page with a title and sections, which are HTML.
 pub(crate) fn document(title: &str, sections: &[String]) -> String {
-    let main: String =
-        sections.iter().map(|it| format!("<section class=\"card\">{it}</section>\n")).collect();
+    let main: String = sections
+        .iter()
+        .map(|section| format!("<section class=\"card\">{section}</section>\n"))
+        .collect();
     format!(
         "<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\
          <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\
@@ -67,9 +75,9 @@ fn leading(report: &v1::ChannelReport) -> String {
     let total = report.total.clone().unwrap_or_default();
     let saved = report.money.as_ref().map_or_else(
         || text::bytes(total.bytes_received as f64 - text::from_cdn(&total)),
-        |it| format!("{:.2} {}", it.saved, it.currency),
+        |money| format!("{:.2} {}", money.saved, money.currency),
     );
-    let smooth = text::percent(text::stall_share(&total).map(|it| 1.0 - it));
+    let smooth = text::percent(text::stall_share(&total).map(|share| 1.0 - share));
     let figures = [
         (saved, "saved"),
         (text::percent(text::offload(&total)), "offload"),
@@ -84,11 +92,15 @@ fn leading(report: &v1::ChannelReport) -> String {
 /// Returns up to nine round times of a span, with their labels.
 fn ticks(start: i64, end: i64) -> Vec<(i64, String)> {
     let minutes = [1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720, 1440, 2880, 7 * 1440];
-    let step = minutes.into_iter().map(|it| it * times::MINUTE).find(|it| (end - start) / it <= 8);
+    let step = minutes
+        .into_iter()
+        .map(|minutes| minutes * times::MINUTE)
+        .find(|step| (end - start) / step <= 8);
     let unit = step.unwrap_or(times::DAY);
-    let all = (start / unit..=end / unit).map(|it| it * unit);
-    let round: Vec<_> =
-        all.filter(|it| *it >= start && (step.is_some() || *it == times::month_of(*it))).collect();
+    let all = (start / unit..=end / unit).map(|count| count * unit);
+    let round: Vec<_> = all
+        .filter(|time| *time >= start && (step.is_some() || *time == times::month_of(*time)))
+        .collect();
     let label = |time: &i64| {
         let shown = if time % times::DAY == 0 { 0..10 } else { 11..16 };
         (*time, times::rfc3339(*time).get(shown).unwrap_or_default().to_owned())
@@ -99,10 +111,11 @@ fn ticks(start: i64, end: i64) -> Vec<(i64, String)> {
 fn plots(report: &v1::ChannelReport) -> [String; 3] {
     let step = report.step.unwrap_or_default().seconds.max(1) as f64;
     let megabits = move |bytes: u64| bytes as f64 * 8e-6 / step;
-    let received: Series<'_> = ("peers", &|it| megabits(it.bytes_received));
-    let from_cdn: Series<'_> = ("cdn", &|it| megabits(it.bytes_from_cdn + it.bytes_to_signers));
+    let received: Series<'_> = ("peers", &|usage| megabits(usage.bytes_received));
+    let from_cdn: Series<'_> =
+        ("cdn", &|usage| megabits(usage.bytes_from_cdn + usage.bytes_to_signers));
     [
-        plot(report, "Viewers", &[("peers", &|it| it.watched_ms as f64 / 1000.0 / step)]),
+        plot(report, "Viewers", &[("peers", &|usage| usage.watched_ms as f64 / 1000.0 / step)]),
         plot(
             report,
             "Traffic in Mbit/s: from the CDN (orange), and saved (blue)",
@@ -111,7 +124,7 @@ fn plots(report: &v1::ChannelReport) -> [String; 3] {
         plot(
             report,
             "Stalls per hour watched",
-            &[("cdn", &|it| it.stalls as f64 * 3.6e6 / it.watched_ms.max(1) as f64)],
+            &[("cdn", &|usage| usage.stalls as f64 * 3.6e6 / usage.watched_ms.max(1) as f64)],
         ),
     ]
 }
@@ -134,8 +147,8 @@ fn plot(report: &v1::ChannelReport, title: &str, series: &[Series<'_>]) -> Strin
     }
     for (class, value) in series {
         for usage in &report.steps {
-            let (left, height) =
-                (x(times::parse(&usage.key).unwrap_or(start)), HEIGHT * value(usage) / top);
+            let left = x(times::parse(&usage.key).unwrap_or(start));
+            let height = HEIGHT * value(usage) / top;
             shapes.push(format!(
                 "<rect class=\"{class}\" x=\"{left:.1}\" y=\"{:.1}\" width=\"{:.1}\" height=\"{height:.1}\"><title>{}: {:.1}</title></rect>",
                 HEIGHT - height, x(start + step) - LEFT, escaped(&text::clock(&usage.key)), value(usage),
@@ -164,13 +177,13 @@ fn round_up(value: f64) -> f64 {
 }
 
 pub(crate) fn paragraphs(sentences: &[String]) -> String {
-    sentences.iter().map(|it| format!("<p>{}</p>", escaped(it))).collect()
+    sentences.iter().map(|sentence| format!("<p>{}</p>", escaped(sentence))).collect()
 }
 
 pub(crate) fn table<const N: usize>(table: &TextTable<N>) -> String {
     let line = |tag: &str, cells: &[String; N]| {
         let cells: String =
-            cells.iter().map(|it| format!("<{tag}>{}</{tag}>", escaped(it))).collect();
+            cells.iter().map(|cell| format!("<{tag}>{}</{tag}>", escaped(cell))).collect();
         format!("<tr>{cells}</tr>")
     };
     let rows: String = table.rows.iter().map(|row| line("td", row)).collect();

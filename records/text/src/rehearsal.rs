@@ -9,16 +9,17 @@ use crate::text::{TextTable, clock, percent};
 /// Returns the state and the main figures.
 pub fn summary(rehearsal: &v1::Rehearsal) -> Vec<String> {
     let [start, end] =
-        [rehearsal.start_time, rehearsal.end_time].map(|it| it.map_or(0, milliseconds));
-    let (seconds, mbps) = ((end - start) / 1_000, rehearsal.bitrate_bps as f64 / 1e6);
+        [rehearsal.start_time, rehearsal.end_time].map(|time| time.map_or(0, milliseconds));
+    let seconds = (end - start) / 1_000;
+    let mbps = rehearsal.bitrate_bps as f64 / 1e6;
     let run = format!("{} UTC, {seconds} s at {mbps} Mbit/s", clock(&rfc3339(start)));
     let waiting = format!("Devices waiting: {}.", rehearsal.devices);
-    let outcome = match rehearsal.result.as_ref().filter(|it| it.viewers > 0) {
-        Some(it) => format!(
+    let outcome = match rehearsal.result.as_ref().filter(|result| result.viewers > 0) {
+        Some(result) => format!(
             "Viewers: {}. Offload: {}. Findings: {}.",
-            it.viewers,
-            percent(Some(it.offload)),
-            it.findings.len()
+            result.viewers,
+            percent(Some(result.offload)),
+            result.findings.len()
         ),
         None => {
             "No device has taken part. `espalier rehearse invite` shows how they join.".to_owned()
@@ -36,15 +37,15 @@ pub fn summary(rehearsal: &v1::Rehearsal) -> Vec<String> {
 
 /// Returns the figures of each site.
 pub fn sites(result: &v1::RehearsalResult) -> TextTable<6> {
-    let row = |it: &v1::RehearsalSite| {
-        let fastest =
-            (it.download_bps > 0).then(|| format!("{:.1} Mbit/s", it.download_bps as f64 / 1e6));
+    let row = |site: &v1::RehearsalSite| {
+        let fastest = (site.download_bps > 0)
+            .then(|| format!("{:.1} Mbit/s", site.download_bps as f64 / 1e6));
         [
-            it.name.clone(),
-            it.viewers.to_string(),
-            format!("{:.1}", it.copies),
-            it.stalls.to_string(),
-            format!("{:.1} s", it.stall_ms as f64 / 1e3),
+            site.name.clone(),
+            site.viewers.to_string(),
+            format!("{:.1}", site.copies),
+            site.stalls.to_string(),
+            format!("{:.1} s", site.stall_ms as f64 / 1e3),
             fastest.unwrap_or("-".to_owned()),
         ]
     };
@@ -54,8 +55,13 @@ pub fn sites(result: &v1::RehearsalResult) -> TextTable<6> {
 
 /// Returns who reached whom.
 pub fn reach(result: &v1::RehearsalResult) -> TextTable<4> {
-    let row = |it: &v1::RehearsalReach| {
-        [it.from.clone(), it.to.clone(), it.connected.to_string(), it.failed.to_string()]
+    let row = |reach: &v1::RehearsalReach| {
+        [
+            reach.from.clone(),
+            reach.to.clone(),
+            reach.connected.to_string(),
+            reach.failed.to_string(),
+        ]
     };
     let heading = ["between", "and", "connected", "failed"];
     TextTable { heading: heading.map(str::to_owned), rows: result.reach.iter().map(row).collect() }
@@ -66,12 +72,12 @@ pub fn page(rehearsal: &v1::Rehearsal) -> String {
     let title =
         escaped(&format!("Silent test: {}", rehearsal.channel.trim_start_matches("channels/")));
     let mut sections = vec![format!("<h1>{title}</h1>{}", paragraphs(&summary(rehearsal)))];
-    if let Some(result) = rehearsal.result.as_ref().filter(|it| it.viewers > 0) {
-        let finding = |it: &v1::RehearsalFinding| {
+    if let Some(result) = rehearsal.result.as_ref().filter(|result| result.viewers > 0) {
+        let finding = |finding: &v1::RehearsalFinding| {
             format!(
                 "<p class=\"problem\">{}</p><p>{}</p>",
-                escaped(&it.problem),
-                escaped(&it.change)
+                escaped(&finding.problem),
+                escaped(&finding.change)
             )
         };
         let findings: String = result.findings.iter().map(finding).collect();

@@ -15,13 +15,13 @@ pub struct TextTable<const N: usize> {
 /// Returns the channel and the span of a report.
 pub fn title(report: &v1::ChannelReport) -> String {
     let [start, end] =
-        [report.start_time, report.end_time].map(|it| rfc3339(it.map_or(0, milliseconds)));
+        [report.start_time, report.end_time].map(|time| rfc3339(time.map_or(0, milliseconds)));
     format!("{}, {} to {} UTC", channel(report), clock(&start), clock(&end))
 }
 
 fn channel(report: &v1::ChannelReport) -> &str {
     Some(report.channel.trim_start_matches("channels/"))
-        .filter(|it| *it != "-")
+        .filter(|name| *name != "-")
         .unwrap_or("All channels")
 }
 
@@ -61,7 +61,7 @@ pub fn summary(report: &v1::ChannelReport) -> Vec<String> {
         (report.peak_viewers > 0)
             .then(|| format!("Peak audience: {} at once.", report.peak_viewers)),
         report.money.as_ref().map(money),
-        Some(report.coverage.clone()).filter(|it| !it.is_empty()),
+        Some(report.coverage.clone()).filter(|coverage| !coverage.is_empty()),
     ];
     [audience, traffic].into_iter().chain(more.into_iter().flatten()).collect()
 }
@@ -98,7 +98,7 @@ pub(crate) fn from_cdn(usage: &v1::Usage) -> f64 {
 
 /// Nodes of release 0.3 count only the sessions that began.
 pub(crate) fn stall_share(usage: &v1::Usage) -> Option<f64> {
-    let all = Some(usage.viewers.max(usage.sessions)).filter(|it| *it > 0)?;
+    let all = Some(usage.viewers.max(usage.sessions)).filter(|count| *count > 0)?;
     Some((usage.viewers_with_stall.max(usage.sessions_with_stall) as f64 / all as f64).min(1.0))
 }
 
@@ -106,7 +106,7 @@ pub(crate) fn stall_share(usage: &v1::Usage) -> Option<f64> {
 /// bytes received, and that of channels or customers with prices has the money.
 pub fn breakdown(breakdown: &v1::Breakdown) -> TextTable<7> {
     let of_sites = breakdown.dimension == "site";
-    let has_money = breakdown.groups.iter().any(|it| it.money.is_some());
+    let has_money = breakdown.groups.iter().any(|group| group.money.is_some());
     let nameless = match breakdown.dimension.as_str() {
         "customer" => "(the operator)",
         "site" => "(no site)",
@@ -123,12 +123,11 @@ pub fn breakdown(breakdown: &v1::Breakdown) -> TextTable<7> {
             percent(stall_share(usage)),
             hours(usage.watched_ms),
             if of_sites {
-                usage.copies.map_or("-".to_owned(), |it| format!("{it:.1}"))
+                usage.copies.map_or("-".to_owned(), |copies| format!("{copies:.1}"))
             } else if has_money {
-                usage
-                    .money
-                    .as_ref()
-                    .map_or("-".to_owned(), |it| format!("{:.2} {}", it.saved, it.currency))
+                usage.money.as_ref().map_or("-".to_owned(), |money| {
+                    format!("{:.2} {}", money.saved, money.currency)
+                })
             } else {
                 bytes(usage.bytes_received as f64)
             },
@@ -169,8 +168,8 @@ pub fn experiment_summary(result: &v1::ExperimentResult) -> Vec<String> {
 
 /// Returns the table of an experiment's figures.
 pub fn comparisons(result: &v1::ExperimentResult) -> TextTable<4> {
-    let row = |it: &v1::Comparison| {
-        let (name, scale, digits) = match it.figure.as_str() {
+    let row = |comparison: &v1::Comparison| {
+        let (name, scale, digits) = match comparison.figure.as_str() {
             "stall_share" => ("sessions with a stall, %", 100.0, 2),
             "failed_start_share" => ("sessions without a picture, %", 100.0, 2),
             "stalled_time_share" => ("stalled time, %", 100.0, 3),
@@ -181,10 +180,14 @@ pub fn comparisons(result: &v1::ExperimentResult) -> TextTable<4> {
             "cost_per_hour" => ("CDN cost per 1,000 hours watched", 1e3, 2),
             other => (other, 1.0, 2),
         };
-        let interval = it.low.zip(it.high).map_or("too few to tell".to_owned(), |(low, high)| {
-            format!("{:+.digits$} to {:+.digits$}", low * scale, high * scale)
-        });
-        let [tree, cdn] = [it.tree, it.cdn].map(|value| format!("{:.digits$}", value * scale));
+        let interval = comparison
+            .low
+            .zip(comparison.high)
+            .map_or("too few to tell".to_owned(), |(low, high)| {
+                format!("{:+.digits$} to {:+.digits$}", low * scale, high * scale)
+            });
+        let [tree, cdn] =
+            [comparison.tree, comparison.cdn].map(|value| format!("{:.digits$}", value * scale));
         [name.to_owned(), tree, cdn, interval]
     };
     TextTable {
@@ -195,7 +198,7 @@ pub fn comparisons(result: &v1::ExperimentResult) -> TextTable<4> {
 
 /// Formats a share.
 pub fn percent(share: Option<f64>) -> String {
-    share.map_or("-".to_owned(), |it| format!("{:.1} %", it * 100.0))
+    share.map_or("-".to_owned(), |share| format!("{:.1} %", share * 100.0))
 }
 
 fn hours(ms: u64) -> String {

@@ -45,7 +45,7 @@ struct Arguments {
     #[arg(long, value_name = "FAULTY", value_parser = clap::value_parser!(u16).range(..=1_000))]
     guests: Option<u16>,
     /// What the faulty guests do [default: each of these in turn]
-    #[arg(long, requires = "guests", value_parser = Fault::ALL.map(|it| it.0))]
+    #[arg(long, requires = "guests", value_parser = Fault::ALL.map(|entry| entry.0))]
     fault: Option<String>,
 }
 
@@ -63,9 +63,11 @@ fn main() -> std::io::Result<()> {
         guests,
         fault,
     } = Arguments::parse();
-    let fault = Fault::ALL.into_iter().find(|it| Some(it.0) == fault.as_deref()).map(|it| it.1);
-    let (mut out, seeds) = (std::io::stdout(), u64::from(first)..u64::from(first) + seeds);
-    writeln!(out, "| scene | delivery | {} |", COLUMNS.map(|it| it.0).join(" | "))?;
+    let fault =
+        Fault::ALL.into_iter().find(|entry| Some(entry.0) == fault.as_deref()).map(|entry| entry.1);
+    let mut out = std::io::stdout();
+    let seeds = u64::from(first)..u64::from(first) + seeds;
+    writeln!(out, "| scene | delivery | {} |", COLUMNS.map(|column| column.0).join(" | "))?;
     writeln!(out, "{}|", "|---".repeat(COLUMNS.len() + 2))?;
     for scene in scenes() {
         if names.is_empty() && !scene.is_large() || names.iter().any(|name| name == scene.name) {
@@ -94,7 +96,7 @@ fn run(scene: &Scene, seeds: &Range<u64>, delivery: Delivery) -> Figures {
         let threads: Vec<_> = (0..count).map(|n| scope.spawn(move || share(n))).collect();
         threads
             .into_iter()
-            .map(|it| -> Figures { it.join().expect("invariant: no run fails") })
+            .map(|thread| -> Figures { thread.join().expect("invariant: no run fails") })
             .sum()
     })
 }
@@ -109,38 +111,38 @@ const DELIVERIES: [(&str, Delivery); 3] = [
 ];
 
 const COLUMNS: [Column; 30] = [
-    ("stalled, s", 1, |it| it.stalled.as_secs_f64()),
-    ("in the median seed, s", 1, |it| it.stalled_in_run(50).as_secs_f64()),
-    ("in the worst seed, s", 1, |it| it.stalled_in_run(100).as_secs_f64()),
-    ("stalled in the steady part, s", 1, |it| it.steady_stalled.as_secs_f64()),
-    ("stalls", 0, |it| it.stalls as f64),
-    ("stalls after 20 s", 0, |it| it.later_stalls as f64),
-    ("stalls without an outage", 0, |it| it.stalls_without_outage as f64),
-    ("gave up", 0, |it| it.gave_up as f64),
-    ("never started", 0, |it| it.never_started as f64),
-    ("first frame, s", 2, |it| it.first_picture().as_secs_f64()),
-    ("first frame p90, s", 2, |it| it.start(90).as_secs_f64()),
-    ("slowest start, s", 1, |it| it.start(100).as_secs_f64()),
+    ("stalled, s", 1, |run| run.stalled.as_secs_f64()),
+    ("in the median seed, s", 1, |run| run.stalled_in_run(50).as_secs_f64()),
+    ("in the worst seed, s", 1, |run| run.stalled_in_run(100).as_secs_f64()),
+    ("stalled in the steady part, s", 1, |run| run.steady_stalled.as_secs_f64()),
+    ("stalls", 0, |run| run.stalls as f64),
+    ("stalls after 20 s", 0, |run| run.later_stalls as f64),
+    ("stalls without an outage", 0, |run| run.stalls_without_outage as f64),
+    ("gave up", 0, |run| run.gave_up as f64),
+    ("never started", 0, |run| run.never_started as f64),
+    ("first frame, s", 2, |run| run.first_picture().as_secs_f64()),
+    ("first frame p90, s", 2, |run| run.start(90).as_secs_f64()),
+    ("slowest start, s", 1, |run| run.start(100).as_secs_f64()),
     ("bitrate, Mbit/s", 2, Figures::bitrate),
-    ("ping p95, ms", 0, |it| it.ping().as_secs_f64() * 1_000.0),
-    ("own upload, %", 0, |it| {
-        it.own_uploads.iter().sum::<u64>() as f64 / it.own_uploads.len() as f64
+    ("ping p95, ms", 0, |run| run.ping().as_secs_f64() * 1_000.0),
+    ("own upload, %", 0, |run| {
+        run.own_uploads.iter().sum::<u64>() as f64 / run.own_uploads.len() as f64
     }),
     ("offload, %", 1, Figures::offload),
     ("possible, %", 1, Figures::possible_offload),
     ("with starts, %", 1, Figures::total_offload),
-    ("fed by peers p50, s", 1, |it| it.fed_after(50).as_secs_f64()),
-    ("p90, s", 1, |it| it.fed_after(90).as_secs_f64()),
+    ("fed by peers p50, s", 1, |run| run.fed_after(50).as_secs_f64()),
+    ("p90, s", 1, |run| run.fed_after(90).as_secs_f64()),
     ("parent changes per hour", 0, Figures::changes_per_hour),
     ("duplicate bytes, %", 1, Figures::received_twice),
-    ("office copies", 2, |it| {
-        it.office_percents.iter().max().map_or(f64::NAN, |it| *it as f64 / 100.0)
+    ("office copies", 2, |run| {
+        run.office_percents.iter().max().map_or(f64::NAN, |percent| *percent as f64 / 100.0)
     }),
-    ("outages", 0, |it| it.outages as f64),
-    ("links lost", 0, |it| it.lost_links as f64),
-    ("quarantined", 0, |it| it.quarantined as f64),
-    ("from the CDN as planned, %", 1, |it| it.from_cdn(Reason::Planned)),
-    ("urgent, %", 1, |it| it.from_cdn(Reason::Urgent)),
-    ("only source, %", 1, |it| it.from_cdn(Reason::OnlySource)),
-    ("others late, %", 1, |it| it.from_cdn(Reason::OthersLate)),
+    ("outages", 0, |run| run.outages as f64),
+    ("links lost", 0, |run| run.lost_links as f64),
+    ("quarantined", 0, |run| run.quarantined as f64),
+    ("from the CDN as planned, %", 1, |run| run.from_cdn(Reason::Planned)),
+    ("urgent, %", 1, |run| run.from_cdn(Reason::Urgent)),
+    ("only source, %", 1, |run| run.from_cdn(Reason::OnlySource)),
+    ("others late, %", 1, |run| run.from_cdn(Reason::OthersLate)),
 ];

@@ -28,7 +28,8 @@ impl Place {
     fn in_tree(peer: PeerId, tree: &[Edge]) -> Self {
         let own = tree.iter().find(|(id, ..)| *id == peer);
         let below = tree.iter().filter_map(|(child, source, standby)| {
-            let (is_source, is_standby) = (Source::Peer(peer), Some(Source::Peer(peer)));
+            let is_source = Source::Peer(peer);
+            let is_standby = Some(Source::Peer(peer));
             let reserve = *standby == is_standby;
             (*source == is_source || reserve).then_some((*child, *source != is_source))
         });

@@ -34,7 +34,8 @@ impl Network {
         let id = request.id;
         node.fetched.insert(request.uri.clone());
         node.requests.push((now, request.clone()));
-        let tell = |update| Action::at_peer(from, move |it| it.on_answer(from, id, update));
+        let tell =
+            |update| Action::at_peer(from, move |network| network.on_answer(from, id, update));
         self.at(now, tell(FetchUpdate::Sent));
         let pieces = self.answer(&request).into_iter().map(|update| {
             let length = if let FetchUpdate::Body(bytes) = &update { bytes.len() } else { 0 };
@@ -65,7 +66,8 @@ impl Network {
         let fault = self.cdn_fault;
         let body = self.origin.resource(&request.uri);
         let Some(mut body) = body.filter(|_| fault != CdnFault::NotFound) else {
-            let (status, reason) = (Some(404), "not found".into());
+            let status = Some(404);
+            let reason = "not found".into();
             return vec![FetchUpdate::Failed { status, reason }];
         };
         if fault == CdnFault::Hangs {

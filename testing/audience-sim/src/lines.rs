@@ -65,7 +65,7 @@ impl Lines {
     }
 
     pub(crate) fn pause_cdn(&mut self, peer: PeerId, until: Duration) {
-        self.devices.entry(peer).and_modify(|it| it.paused_until = until);
+        self.devices.entry(peer).and_modify(|device| device.paused_until = until);
     }
 
     /// Sends short messages back and forth on a connection, the first on `flows[0]`. `then` happens
@@ -118,10 +118,9 @@ impl Lines {
     ) {
         let Some(device) = self.devices.get_mut(&peer) else { return };
         let is_for_player = id == PLAYLIST || id >= MASTER;
-        let idle = device
-            .connections
-            .iter()
-            .rposition(|it| it.request.is_none() && it.is_for_player == is_for_player);
+        let idle = device.connections.iter().rposition(|connection| {
+            connection.request.is_none() && connection.is_for_player == is_for_player
+        });
         let (flows, messages) = match idle {
             Some(at) => (device.connections.remove(at).flows, 1),
             None => (self.internet.open(device.line, self.server, self.tcp), 3),
@@ -148,14 +147,18 @@ impl Lines {
 
     /// Frees the connection of a request whose answer is complete.
     pub(crate) fn finish(&mut self, peer: PeerId, id: FetchId) {
-        let all = self.devices.get_mut(&peer).into_iter().flat_map(|it| &mut it.connections);
-        all.filter(|it| it.request == Some(id)).for_each(|it| it.request = None);
+        let all =
+            self.devices.get_mut(&peer).into_iter().flat_map(|device| &mut device.connections);
+        all.filter(|connection| connection.request == Some(id))
+            .for_each(|connection| connection.request = None);
     }
 
     /// Closes the connections of some requests.
     pub(crate) fn cancel(&mut self, peer: PeerId, which: impl Fn(FetchId) -> bool) {
         let Some(device) = self.devices.get_mut(&peer) else { return };
-        for closed in device.connections.extract_if(.., |it| it.request.is_some_and(&which)) {
+        for closed in
+            device.connections.extract_if(.., |connection| connection.request.is_some_and(&which))
+        {
             device.sent_earlier += self.internet.progress(closed.flows[1]).0;
             closed.flows.into_iter().for_each(|flow| self.internet.close(flow));
         }
@@ -164,9 +167,12 @@ impl Lines {
     /// Returns the bytes that the CDN has sent to some peers, without retransmissions.
     pub(crate) fn cdn_bytes(&self, counts: impl Fn(PeerId) -> bool) -> u64 {
         let sent = |device: &Device| {
-            let open = device.connections.iter().map(|it| self.internet.progress(it.flows[1]).0);
+            let open = device
+                .connections
+                .iter()
+                .map(|connection| self.internet.progress(connection.flows[1]).0);
             device.sent_earlier + open.sum::<u64>()
         };
-        self.devices.iter().filter(|(peer, _)| counts(**peer)).map(|(_, it)| sent(it)).sum()
+        self.devices.iter().filter(|(peer, _)| counts(**peer)).map(|(_, device)| sent(device)).sum()
     }
 }

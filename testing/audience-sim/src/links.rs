@@ -44,7 +44,7 @@ struct Connection {
 
 impl LinkInUse {
     fn buffered(&self, side: usize) -> u64 {
-        self.connections.iter().map(|it| it.buffered[side]).sum()
+        self.connections.iter().map(|connection| connection.buffered[side]).sum()
     }
 }
 
@@ -58,9 +58,15 @@ impl Network {
         let attempt = self.queue.next_serial();
         self.pending.insert((from, to), (side, attempt));
         if side == LinkSide::Offer {
-            self.at(now + OPEN_TIMEOUT, Action::new(move |it| it.give_up(from, to, attempt)));
+            self.at(
+                now + OPEN_TIMEOUT,
+                Action::new(move |network| network.give_up(from, to, attempt)),
+            );
         }
-        self.at(now + self.ways.setup(from, to), Action::new(move |it| it.open(from, to)));
+        self.at(
+            now + self.ways.setup(from, to),
+            Action::new(move |network| network.open(from, to)),
+        );
     }
 
     fn open(&mut self, a: PeerId, b: PeerId) {
@@ -68,7 +74,7 @@ impl Network {
         let Some(lines) = &mut self.lines else { return self.establish(a, b, None) };
         if self.pending.contains_key(&(b, a)) && self.ways.between(a, b).is_some() {
             let flows = lines.connect(from, to);
-            let establish = Action::new(move |it| it.establish(from, to, Some(flows)));
+            let establish = Action::new(move |network| network.establish(from, to, Some(flows)));
             lines.exchange(flows, HANDSHAKE, establish, self.now);
         }
     }
@@ -105,7 +111,7 @@ impl Network {
         let link = found.id;
         for _ in found.connections.len()..MAX_CONNECTIONS {
             let flows = self.lines.as_mut().map(|lines| lines.connect(from, to));
-            let added = Action::new(move |it| it.add_connection(link, from, to, flows));
+            let added = Action::new(move |network| network.add_connection(link, from, to, flows));
             let action = Action::new(move |network| match (&mut network.lines, flows) {
                 (Some(lines), Some(flows)) => lines.exchange(flows, HANDSHAKE, added, network.now),
                 (_, _) => added.0(network),
@@ -133,7 +139,7 @@ impl Network {
     pub(crate) fn disconnect(&mut self, from: PeerId, to: PeerId) {
         self.pending.remove(&(from, to));
         if let Some(mut link) = self.links.remove(&pair(from, to)) {
-            let flows = link.connections.iter().filter_map(|it| it.flows).flatten();
+            let flows = link.connections.iter().filter_map(|connection| connection.flows).flatten();
             flows.for_each(|flow| self.lines().internet.close(flow));
             for (peer, backlog) in [from.min(to), from.max(to)].iter().zip(&mut link.backlogs) {
                 if let Some(node) = self.nodes.get_mut(peer) {
@@ -141,7 +147,7 @@ impl Network {
                 }
             }
             let at = self.now + link.latency * 2;
-            let closed = Action::at_peer(to, move |it| it.close(to, from));
+            let closed = Action::at_peer(to, move |network| network.close(to, from));
             self.at(at, closed);
         }
     }
@@ -149,7 +155,8 @@ impl Network {
     fn close(&mut self, at: PeerId, other: PeerId) {
         let again = self.links.contains_key(&pair(at, other));
         if !again && !self.pending.contains_key(&(at, other)) {
-            let (peer, reason) = (other, LinkDown::Closed);
+            let peer = other;
+            let reason = LinkDown::Closed;
             self.tell(at, Event::LinkDown { peer, reason });
         }
     }
@@ -189,9 +196,10 @@ impl Network {
     pub(crate) fn ping(&mut self, from: PeerId, to: PeerId, message: Bytes) {
         let free = self.nodes.get(&from).map_or(self.now, |node| node.uplink_free);
         if let Some(found) = self.links.get_mut(&pair(from, to))
-            && found.early.take_if(|it| *it == from).is_none()
+            && found.early.take_if(|early| *early == from).is_none()
         {
-            let (at, link) = (self.now.max(free) + found.latency, found.id);
+            let at = self.now.max(free) + found.latency;
+            let link = found.id;
             let ping = Action::at_peer(to, move |network| {
                 if network.links.get(&pair(from, to)).is_some_and(|found| found.id == link) {
                     network.tell(to, Event::Ping { peer: from, bytes: message });
@@ -208,7 +216,8 @@ impl Network {
 
     /// Sends a message after all earlier messages of the peer, including those to other peers.
     pub(crate) fn send(&mut self, from: PeerId, to: PeerId, frame: &OutgoingFrame) {
-        let (now, mut message) = (self.now, frame.to_bytes());
+        let now = self.now;
+        let mut message = frame.to_bytes();
         let (Some(found), Some(node)) =
             (self.links.get_mut(&pair(from, to)), self.nodes.get_mut(&from))
         else {
@@ -219,9 +228,12 @@ impl Network {
         if is_data && !node.data_frames.is_multiple_of(node.sends_every) {
             return;
         }
-        let (link, latency) = (found.id, found.latency);
+        let link = found.id;
+        let latency = found.latency;
         let side = usize::from(from > to);
-        let waiting = std::array::from_fn(|n| found.connections.get(n).map(|it| it.buffered[side]));
+        let waiting = std::array::from_fn(|n| {
+            found.connections.get(n).map(|connection| connection.buffered[side])
+        });
         let (connection, prefix) = found.bundles[side].route(waiting);
         found.bundles[side].on_sent();
         let length = frame.length() + prefix.len() as u64;
@@ -238,8 +250,9 @@ impl Network {
         if !prefix.is_empty() {
             message = [&prefix, &message[..]].concat().into();
         }
-        let arrive =
-            Action::at_peer(to, move |it| it.arrive((link, connection), from, to, message));
+        let arrive = Action::at_peer(to, move |network| {
+            network.arrive((link, connection), from, to, message)
+        });
         if let (Some(lines), Some(flows)) = (&mut self.lines, found.connections[connection].flows) {
             return lines.internet.write(flows[side], length, arrive, now);
         }
@@ -268,8 +281,9 @@ impl Network {
             return;
         };
         let length = message.len() as u64;
-        let acknowledge =
-            Action::at_peer(from, move |it| it.acknowledge((link, connection), from, to, length));
+        let acknowledge = Action::at_peer(from, move |network| {
+            network.acknowledge((link, connection), from, to, length)
+        });
         self.queue.add(self.now + found.latency, acknowledge);
         let Ok(frames) = found.bundles[usize::from(to > from)].receive(message) else {
             return self.cut(from, to);
@@ -290,7 +304,8 @@ impl Network {
         };
         let buffered = &mut found.connections[connection].buffered[usize::from(to > from)];
         *buffered = buffered.saturating_sub(length);
-        let (peer, bytes) = (from, found.buffered(usize::from(to > from)));
+        let peer = from;
+        let bytes = found.buffered(usize::from(to > from));
         if let Some(node) = self.nodes.get_mut(&to) {
             node.backlog.read(&mut found.backlogs[usize::from(to > from)], bytes, 0, self.now);
         }

@@ -154,7 +154,7 @@ impl Network {
         let at = at.max(now + CLOCK);
         if node.wake.is_none_or(|wake| wake > at || wake <= now) {
             node.wake = Some(at);
-            self.at(at, Action::at_peer(id, move |it| it.wake(id)));
+            self.at(at, Action::at_peer(id, move |network| network.wake(id)));
         }
     }
 
@@ -180,7 +180,7 @@ impl Network {
             Command::CancelFetch { id } => {
                 self.cancelled.insert((from, id));
                 if let Some(lines) = &mut self.lines {
-                    lines.cancel(from, |it| it == id);
+                    lines.cancel(from, |request| request == id);
                 }
             }
             Command::MoveFeed(places) => {
@@ -193,7 +193,7 @@ impl Network {
                 node.feed_wanted = true;
                 node.feed_serial += 1;
                 let serial = node.feed_serial;
-                let open = Action::new(move |it| it.open_feed(from, serial));
+                let open = Action::new(move |network| network.open_feed(from, serial));
                 match &mut self.lines {
                     Some(lines) => lines.send_to_node(from, true, open, now),
                     None => self.at(now + 10 * MS, open),

@@ -305,7 +305,7 @@ impl Origin {
     pub(crate) fn around(&self, place: &Place) -> Vec<FeedEvent> {
         let numbers = place.sequence.saturating_sub(Place::BEHIND)..place.sequence + Place::AHEAD;
         let descriptors =
-            self.signed.range(numbers).map(|(_, it)| it.1[place.track.0 as usize].clone());
+            self.signed.range(numbers).map(|(_, signed)| signed.1[place.track.0 as usize].clone());
         let statements = self.headers().into_iter().chain(descriptors).map(FeedEvent::Statement);
         let located = FeedEvent::Located(self.segment(place.track.0, place.sequence));
         core::iter::once(located).chain(statements).collect()

@@ -70,7 +70,8 @@ impl Planned {
             match command {
                 CellCommand::Commit { entry: _ } => {
                     self.entries += 1;
-                    let (index, entries) = (self.entries, 1);
+                    let index = self.entries;
+                    let entries = 1;
                     let committed = CellEvent::Committed { index, entries };
                     self.engine.handle(committed, now);
                 }
@@ -106,8 +107,8 @@ impl Planned {
             self.network.run_for(STEP);
             let mut messages = core::mem::take(&mut self.network.peer_messages);
             // Each peer's acknowledgements come first, then its links, then its sources.
-            messages.sort_by_key(|(peer, it)| {
-                (*peer, matches!(it, CellEvent::Source(_)), matches!(it, CellEvent::Link(_)))
+            messages.sort_by_key(|(peer, event)| {
+                (*peer, matches!(event, CellEvent::Source(_)), matches!(event, CellEvent::Link(_)))
             });
             if self.tick.is_some_and(|at| at <= self.network.now) {
                 self.event(CellEvent::Tick);
@@ -121,7 +122,10 @@ impl Planned {
                     // The shell has asked for the feed together with the session.
                     self.network.node_mut(opened.peer).feed_wanted = true;
                     let peer = opened.peer;
-                    self.network.at(self.network.now, Action::new(move |it| it.open_feed(peer, 0)));
+                    self.network.at(
+                        self.network.now,
+                        Action::new(move |network| network.open_feed(peer, 0)),
+                    );
                 }
                 self.event(event);
             }
@@ -132,7 +136,7 @@ impl Planned {
     pub(crate) fn report(&mut self, from: PeerId, event: CellEvent) {
         let Some(lines) = &mut self.network.lines else { return self.event(event) };
         let connects = matches!(event, CellEvent::SessionOpened(_));
-        let arrive = Action::new(|it| it.at_node.push(event));
+        let arrive = Action::new(|network| network.at_node.push(event));
         lines.send_to_node(from, connects, arrive, self.network.now);
     }
 }

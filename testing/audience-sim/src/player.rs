@@ -94,7 +94,8 @@ impl Player {
                 self.is_bypassing = active;
                 let next = origin.next_sequence();
                 if active {
-                    self.bypassed_from = self.listed.last().map_or(next, |it| it.sequence + 1);
+                    self.bypassed_from =
+                        self.listed.last().map_or(next, |segment| segment.sequence + 1);
                 } else {
                     self.bypassed.extend(self.bypassed_from..next - 1);
                 }

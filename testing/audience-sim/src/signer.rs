@@ -17,14 +17,15 @@ const AGAIN: Duration = Duration::from_millis(300);
 
 impl Network {
     pub(crate) fn publish(&mut self) {
-        let (now, sequence) = (self.now, self.origin.next_sequence());
+        let now = self.now;
+        let sequence = self.origin.next_sequence();
         if self.publishing {
             self.origin.publish(now);
             if self.signing {
                 for announce in self.origin.announcements(sequence) {
                     self.news(&announce, ANNOUNCED);
                 }
-                self.at(now + SIGNED, Action::new(move |it| it.sign(sequence)));
+                self.at(now + SIGNED, Action::new(move |network| network.sign(sequence)));
             }
         }
         self.at(now + self.origin.interval(), Action::new(Self::publish));
@@ -64,7 +65,8 @@ impl Network {
     }
 
     pub(crate) fn open_feed(&mut self, id: PeerId, serial: u64) {
-        let (now, signing) = (self.now, self.signing);
+        let now = self.now;
+        let signing = self.signing;
         let Some(node) = self.nodes.get_mut(&id).filter(|node| node.alive) else {
             return;
         };
@@ -72,7 +74,7 @@ impl Network {
             return;
         }
         if !signing {
-            self.at(now + AGAIN, Action::new(move |it| it.open_feed(id, serial)));
+            self.at(now + AGAIN, Action::new(move |network| network.open_feed(id, serial)));
             return;
         }
         node.feed_open = true;
@@ -99,7 +101,7 @@ impl Network {
             })
             .collect();
         for (id, serial) in lost {
-            self.at(self.now + AGAIN, Action::new(move |it| it.open_feed(id, serial)));
+            self.at(self.now + AGAIN, Action::new(move |network| network.open_feed(id, serial)));
             self.tell(id, Event::Feed(FeedEvent::Lost));
         }
     }

@@ -92,7 +92,7 @@ fn an_office_plays_behind_a_line_of_three_streams() {
         assert_eq!(with.later_stalls, 0);
         assert!(!with.office_percents.is_empty());
         assert!(
-            with.office_percents.iter().all(|it| (80..=120).contains(it)),
+            with.office_percents.iter().all(|percent| (80..=120).contains(percent)),
             "{:?}",
             with.office_percents
         );
@@ -188,7 +188,7 @@ fn a_child_can_take_its_parents_position() {
 
 #[test]
 fn viewers_behind_symmetric_nats_are_fed_over_ipv6() {
-    let [without, with] = ["homes", "ipv6"].map(|it| compare(it, 1).0.offload());
+    let [without, with] = ["homes", "ipv6"].map(|scene| compare(scene, 1).0.offload());
     assert!(with > without + 3.0, "{with}, {without}");
 }
 

@@ -7,7 +7,8 @@ import { BroadcastOrigin } from "../broadcast_origin.mjs";
 import { until } from "../processes.mjs";
 
 /** The seconds of the stream that are compared. */
-const [FROM, TO] = [42, 80];
+const FROM = 42;
+const TO = 80;
 
 export default async function broadcast(stage, say) {
   const origin = new BroadcastOrigin();
@@ -23,18 +24,19 @@ export default async function broadcast(stage, say) {
     ]);
     await until("the programme goes on", () => origin.seconds > TO + 6);
     const [shared, alone] = await Promise.all(tabs.map((tab) => tab.evaluate(() => window.state)));
-    const of = (channel) => origin.requests.filter((it) => it.channel === channel);
+    const of = (channel) => origin.requests.filter((request) => request.channel === channel);
     const expected = of(`${player}-alone`).filter(({ at }) => at > FROM && at < TO);
-    const names = new Set(expected.map((it) => it.name));
-    const sum = (requests) => requests.reduce((bytes, it) => bytes + it.bytes, 0);
-    const offload = 100 - (50 * sum(of(player).filter((it) => names.has(it.name)))) / sum(expected);
+    const names = new Set(expected.map((segment) => segment.name));
+    const sum = (requests) => requests.reduce((bytes, request) => bytes + request.bytes, 0);
+    const offload =
+      100 - (50 * sum(of(player).filter((request) => names.has(request.name)))) / sum(expected);
     say(
       `${player}: offload ${offload.toFixed(1)} % of 50, ${shared.stalls} stalls (alone ${alone.stalls})`,
     );
     const played = ({ fragments }) =>
       fragments
-        .map((it) => basename(it.uri))
-        .filter((it) => names.has(it))
+        .map((fragment) => basename(fragment.uri))
+        .filter((name) => names.has(name))
         .sort();
     assert.ok(names.has("ad0-5.m4s") && names.has("tv0-35.m4s"));
     assert.deepEqual(played(shared), played(alone));

@@ -3,7 +3,8 @@ import { anyPlayer, fedByPeers } from "../any_player.mjs";
 
 /** Runs in the page. Returns what an `XMLHttpRequest` shows. It is aborted at a step, and opened again. */
 function byXhr([url, abortAt]) {
-  const [xhr, seen] = [new window.XMLHttpRequest(), []];
+  const xhr = new window.XMLHttpRequest();
+  const seen = [];
   const note = (step) => {
     const line = `${step} ${xhr.readyState} ${xhr.status} ${xhr.response?.byteLength} ${xhr.getResponseHeader("content-length")}`;
     // Unlike the standard, Chromium sometimes sends the last progress in the final state.
@@ -66,7 +67,8 @@ async function byUnusualFetch([url]) {
 
 /** Does what pages do in `xhrSetup` of hls.js: sets a header too early, and changes the URL. */
 function byReopenedXhr([url]) {
-  const [xhr, seen] = [new window.XMLHttpRequest(), []];
+  const xhr = new window.XMLHttpRequest();
+  const seen = [];
   try {
     xhr.setRequestHeader("Content-Language", "en");
   } catch (error) {

@@ -20,7 +20,9 @@ const SEGMENTS = 12;
 const watchPicture = () => {
   const video = document.getElementById("video");
   window.stands = [];
-  let [since, position, listed] = [performance.now(), video.currentTime, undefined];
+  let since = performance.now();
+  let position = video.currentTime;
+  let listed = undefined;
   window.setInterval(() => {
     const now = performance.now();
     if ((window.hls.latestLevelDetails?.edge ?? 0) > position + 0.5) listed ??= now;

@@ -39,7 +39,8 @@ const STREAM = {
 /** Runs in the page. Returns the mean bitrate that it shows, and for how long the video stands still. */
 async function watch([ladder, seconds]) {
   const video = document.querySelector("video");
-  let [kbps, stalled] = [0, 0];
+  let kbps = 0;
+  let stalled = 0;
   for (let look = 0; look < seconds * 4; look++) {
     const before = video.currentTime;
     await new Promise((resolve) => setTimeout(resolve, 250));

@@ -78,12 +78,14 @@ export default async function figuresAny(stage, say) {
     await stage.channel(page.join("-").toLowerCase(), origin);
     say(`${page.join(" with ")}, ${VIEWERS} viewers:`, await audience(Array(VIEWERS).fill(page)));
     if (!PAGES.includes(page)) continue;
-    const [alone, scripted] = [[], []];
+    const alone = [];
+    const scripted = [];
     for (let count = 0; count < STARTS; count++) {
       alone.push(await start(page, { alone: "" }));
       scripted.push(await start(page));
     }
-    const of = (starts, figure, digits) => median(starts.map((it) => it[figure])).toFixed(digits);
+    const of = (starts, figure, digits) =>
+      median(starts.map((start) => start[figure])).toFixed(digits);
     say(
       `  alone ${of(alone, "seconds", 1)} s behind live; first frame after`,
       `${of(scripted, "firstFrame", 0)} ms, alone ${of(alone, "firstFrame", 0)} ms`,

@@ -25,7 +25,7 @@ export default async function click(stage, say) {
     "the page, with nothing running behind the poster": async (tab) => {
       await tell(tab, { origin_full: true });
       await tab.goto(link, { waitUntil: "networkidle" });
-      assert.equal(await tab.locator("video").evaluate((it) => it.readyState), 0);
+      assert.equal(await tab.locator("video").evaluate((video) => video.readyState), 0);
     },
   };
   const times = Object.fromEntries(Object.keys(ways).map((name) => [name, []]));

@@ -19,7 +19,8 @@ export default async function firefoxPage(stage, say) {
     const from = await text(tab, "place-words");
     return from.includes(native.id.slice(0, 8)) && (await text(tab, "from-peers")).includes("MB");
   });
-  const [stalls, corrupt] = [await text(tab, "stalls"), await text(tab, "corrupt")];
+  const stalls = await text(tab, "stalls");
+  const corrupt = await text(tab, "corrupt");
   say(`${await text(tab, "place-words")} ${stalls} stalls`);
   if (stalls !== "0" || corrupt !== "0") throw new Error("it stalled, or had a corrupt chunk");
 

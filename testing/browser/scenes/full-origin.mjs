@@ -20,10 +20,12 @@ export default async function fullOrigin(usual, say) {
   const { chromiumTab } = stage;
   stage.chromiumTab = async (...all) => {
     const tab = await chromiumTab.apply(stage, all);
-    const answered = tab.waitForEvent("requestfinished", (it) => it.url().includes("/stream?"));
+    const answered = tab.waitForEvent("requestfinished", (request) =>
+      request.url().includes("/stream?"),
+    );
     await tab.route("**/*.m3u8", (route) => answered.then(() => route.continue()));
     tab.downloads = [];
-    tab.on("request", (it) => tab.downloads.push(it.url().split("#")[0]));
+    tab.on("request", (request) => tab.downloads.push(request.url().split("#")[0]));
     return tab;
   };
   for (const [name, open] of Object.entries({

@@ -29,6 +29,8 @@ export default async function lowLatencyOutage(stage, say) {
   await playOn([tab], 8);
   await until("it is near live again", async () => (await latency(tab)) < BEHIND_S);
   await playOn([tab], 8);
-  const behind = (await Promise.all([tab, alone].map(latency))).map((it) => `${it.toFixed(1)} s`);
+  const behind = (await Promise.all([tab, alone].map(latency))).map(
+    (seconds) => `${seconds.toFixed(1)} s`,
+  );
   say(`${behind[0]} behind live after ${2 * OUTAGE} s without network; hls.js alone: ${behind[1]}`);
 }

@@ -20,7 +20,8 @@ export default async function nodeKilled(stage, say) {
   const serves = performance.now();
   // If it is the first to reach the node, it becomes the root.
   await until("the newcomer has a parent or a child", async () => {
-    const [id, parents] = [await idOf(newcomer), await Promise.all(tabs.map(fedBy))];
+    const id = await idOf(newcomer);
+    const parents = await Promise.all(tabs.map(fedBy));
     return (await fedBy(newcomer)) || (id && parents.includes(id));
   });
   const found = performance.now();

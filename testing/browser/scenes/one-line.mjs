@@ -27,7 +27,7 @@ export default async function oneLine(stage, say) {
   const workers = [
     undefined,
     "/espalier-worker.js",
-    ...releases.map((it) => `/worker-of-${it}.js`),
+    ...releases.map((release) => `/worker-of-${release}.js`),
   ];
   await flawless(stage, await Promise.all(workers.map(watch)));
 }

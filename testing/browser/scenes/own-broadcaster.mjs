@@ -108,11 +108,11 @@ export default async function broadcaster(stage, say) {
     say(`${name}: right`);
     await stage.tidy();
   };
-  await trial("ads", Stitcher, { ads: { every: 32, length: 3 } }, async (it) => {
-    await it.shares();
-    await it.bothGet("/ad0-");
-    await it.shares();
-    assert.deepEqual([it.origin.reports.length, new Set(it.origin.reports).size], [6, 6]);
+  await trial("ads", Stitcher, { ads: { every: 32, length: 3 } }, async (trial) => {
+    await trial.shares();
+    await trial.bothGet("/ad0-");
+    await trial.shares();
+    assert.deepEqual([trial.origin.reports.length, new Set(trial.origin.reports).size], [6, 6]);
   });
   await trial("cookies", Cookies, {}, ({ shares }) => shares());
   await trial("marks", Cookies, { marks: true }, async ({ tabs }) => {

@@ -18,7 +18,8 @@ export default async function ownBytes(stage, say) {
   await until("it has left the tree", isOut);
   await other.end();
   const bytes = () => tab.evaluate("window.state.bytes");
-  const [from, played] = [origin.carried.get("marked-copies"), await bytes()];
+  const from = origin.carried.get("marked-copies");
+  const played = await bytes();
   await playOn([tab], 6);
   const carried = (origin.carried.get("marked-copies") - from) / ((await bytes()) - played);
   const files = origin.sent.get("viewer-1");

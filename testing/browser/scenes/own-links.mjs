@@ -21,7 +21,8 @@ export default async function ownLinks(stage, say) {
     tabs.push(await player(stage, { source: origin.playlist("signed-links", viewer), fed }));
   }
   await playOn(tabs, 2);
-  const [tally, start] = [await Tally.start(stage, tabs, origin), performance.now()];
+  const tally = await Tally.start(stage, tabs, origin);
+  const start = performance.now();
   await until("links have expired", () => performance.now() - start > 3 * LIFETIME_S * 1000);
   const offload = await tally.offload();
   const refused = JSON.stringify([...origin.refused]);

@@ -7,7 +7,8 @@ import { flawless } from "../players.mjs";
 import { Program } from "../processes.mjs";
 
 export default async function packagerClearKey(stage, say) {
-  const [id, key] = [randomBytes(16), randomBytes(16)];
+  const id = randomBytes(16);
+  const key = randomBytes(16);
   const hex = (bytes) => bytes.toString("hex");
   for (const [name, template, input] of [
     ["playlist", "$Number$", "udp://127.0.0.1:7001"],

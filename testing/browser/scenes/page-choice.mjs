@@ -3,10 +3,11 @@ import assert from "node:assert/strict";
 import { until } from "../processes.mjs";
 import { choose, shows, tell, text } from "../watching.mjs";
 
-const video = (tab, name) => tab.locator("#video").evaluate((it, name) => it[name], name);
+const video = (tab, name) => tab.locator("#video").evaluate((element, name) => element[name], name);
 const state = (tab, words) => until(words, async () => (await text(tab, "state")) === words);
 const rests = (tab) => until("it rests", async () => (await video(tab, "readyState")) === 0);
-const [SHARES, ALONE] = ["in the tree", "alone, from the CDN"];
+const SHARES = "in the tree";
+const ALONE = "alone, from the CDN";
 
 async function isRememberedAndChanged(tab, link) {
   await Promise.all([tab.waitForRequest(/player\/state.*viewer=/), tab.goto(link)]);
@@ -15,9 +16,9 @@ async function isRememberedAndChanged(tab, link) {
   assert.equal(await video(tab, "muted"), false);
   const other = await tab.context().newPage();
   await other.goto(link);
-  await Promise.all([tab, other].map((it) => state(it, SHARES)));
+  await Promise.all([tab, other].map((page) => state(page, SHARES)));
   await other.locator("#toggle").click();
-  await Promise.all([tab, other].map((it) => state(it, ALONE)));
+  await Promise.all([tab, other].map((page) => state(page, ALONE)));
 }
 
 async function sharesByDefault(tab, link) {

@@ -24,10 +24,10 @@ async function addCaptions(tab) {
   await rewrite(
     "master.m3u8",
     "master.m3u8",
-    (it) => it.replaceAll("STREAM-INF:", '$&SUBTITLES="s",') + track,
+    (text) => text.replaceAll("STREAM-INF:", '$&SUBTITLES="s",') + track,
   );
-  await rewrite("words.m3u8", "media_0.m3u8", (it) =>
-    it.replace(/#EXT-X-MAP.*/, "").replaceAll(".m4s", ".vtt"),
+  await rewrite("words.m3u8", "media_0.m3u8", (text) =>
+    text.replace(/#EXT-X-MAP.*/, "").replaceAll(".m4s", ".vtt"),
   );
   await tab.route("**/*.vtt", (route) =>
     route.fulfill({ body: "WEBVTT\n\n00:00.000 --> 59:00.000\nGoal!\n" }),
@@ -55,7 +55,8 @@ async function operate(tab) {
   await until("full screen", () => tab.evaluate("document.fullscreenElement?.id === 'screen'"));
   await tab.keyboard.press("f");
   await tab.keyboard.press("Space");
-  const [position, end] = [await video("currentTime"), await video("seekable.end(0)")];
+  const position = await video("currentTime");
+  const end = await video("seekable.end(0)");
   await until("the stream goes on", async () => (await video("seekable.end(0)")) > end + 10);
   await tab.getByRole("button", { name: "Back to live" }).press("Space");
   assert.ok((await video("currentTime")) > position + 5);
@@ -73,8 +74,8 @@ export default async function pageControls(stage) {
   await until("a caption", () =>
     tab
       .locator("#video")
-      .evaluate((it) =>
-        [...it.textTracks].some(
+      .evaluate((element) =>
+        [...element.textTracks].some(
           ({ mode, activeCues }) => mode === "showing" && activeCues.length > 0,
         ),
       ),

@@ -15,29 +15,29 @@ export default async function pageIphone(stage) {
   await tab.goto(`${stage.endpoint}/watch/${stage.watched}#token=${stage.token}`);
   await choose(tab, "share");
   const video = tab.locator("#video");
-  const source = () => video.evaluate((it) => it.currentSrc);
+  const source = () => video.evaluate((element) => element.currentSrc);
   const takesPart = async () => {
     await until("hls.js plays", async () => (await source()).startsWith("blob:"));
     await shows(tab);
     await share([tab]);
-    const offer = await video.evaluate((it) => [
-      it.disableRemotePlayback,
-      ...[...it.querySelectorAll("source")].map(({ src }) => src),
+    const offer = await video.evaluate((element) => [
+      element.disableRemotePlayback,
+      ...[...element.querySelectorAll("source")].map(({ src }) => src),
     ]);
     assert.deepEqual(offer, [false, await source(), stage.source]);
   };
   await takesPart();
 
   const inTree = await text(tab, "state");
-  await video.evaluate((it) => {
-    it.webkitCurrentPlaybackTargetIsWireless = true;
-    it.querySelector("source").remove();
-    it.load();
+  await video.evaluate((element) => {
+    element.webkitCurrentPlaybackTargetIsWireless = true;
+    element.querySelector("source").remove();
+    element.load();
   });
   await until("it leaves the tree", async () => (await text(tab, "state")) !== inTree);
   await shows(tab);
   assert.equal(await source(), stage.source);
 
-  await video.evaluate((it) => (it.webkitCurrentPlaybackTargetIsWireless = false));
+  await video.evaluate((element) => (element.webkitCurrentPlaybackTargetIsWireless = false));
   await takesPart();
 }

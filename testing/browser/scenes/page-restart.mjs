@@ -14,9 +14,12 @@ export default async function pageRestart(stage) {
   await until("it shares", async () => (await text(tabs[0], "state")) === "in the tree");
   for (const tab of tabs) {
     await shows(tab);
-    await tab.locator("#video").evaluate((it) => (it.onemptied = () => (window.isNew = true)));
+    await tab
+      .locator("#video")
+      .evaluate((element) => (element.onemptied = () => (window.isNew = true)));
   }
-  stream.rewrite = (it) => it.replace("#EXT-X-MEDIA-SEQ", "#EXT-X-DISCONTINUITY-SEQUENCE:1\n$&");
+  stream.rewrite = (text) =>
+    text.replace("#EXT-X-MEDIA-SEQ", "#EXT-X-DISCONTINUITY-SEQUENCE:1\n$&");
   for (const tab of tabs) {
     await until("it loads the stream again", () => tab.evaluate("window.isNew"));
     await shows(tab);

@@ -27,8 +27,9 @@ const HEVC = '#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1,CODECS="hvc1.1.6.L93.90"\nl
 /** Runs in the page. Returns the parts that are cut off, or need scrolling. */
 function overflowing() {
   const parts = document.querySelectorAll("body, #poster, header, #hint");
-  const isCut = (it) => it.scrollWidth > it.clientWidth || it.scrollHeight > it.clientHeight;
-  return [...parts].filter(isCut).map((it) => it.id || it.localName);
+  const isCut = (part) =>
+    part.scrollWidth > part.clientWidth || part.scrollHeight > part.clientHeight;
+  return [...parts].filter(isCut).map((part) => part.id || part.localName);
 }
 
 class View {
@@ -105,7 +106,7 @@ async function password(view, token) {
   await shows(await view.open("page-states", { access: "password" }));
   view.about.admitted = false;
   await view.page.getByLabel("Password").waitFor();
-  assert.equal(await view.page.locator("#video").evaluate((it) => it.readyState), 0);
+  assert.equal(await view.page.locator("#video").evaluate((element) => element.readyState), 0);
 }
 
 /** The list of streams, as the node of a streamer's site fills it. */

@@ -22,10 +22,8 @@ async function watch(stage, say, segments, options = () => ({})) {
   await Promise.all(tabs.map((tab) => tab.goto("about:blank")));
   const agree = async () => {
     const report = await ask(stage, "report");
-    const [recorded, counted] = [
-      report.total.bytes_from_cdn,
-      stage.origin.carried.get(stage.watched),
-    ];
+    const recorded = report.total.bytes_from_cdn;
+    const counted = stage.origin.carried.get(stage.watched);
     const words = `${stage.watched}: ${recorded} bytes in the records, ${counted} at the CDN`;
     if (Math.abs(recorded / counted - 1) > 0.001) throw new Error(words);
     if (report.total.sessions !== VIEWERS) throw new Error(JSON.stringify(report.total));

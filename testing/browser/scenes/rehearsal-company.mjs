@@ -39,7 +39,8 @@ export default async function company(outside, say) {
     stage.lines.push(await Line.make(stage.directory, `10.9${floor}.0`));
   stage.lines.push(await tunnel(stage, 2), await tunnel(stage, 3));
   const [first, second, bern] = stage.lines;
-  const [natives, browsers] = [[...stage.lines, bern], []];
+  const natives = [...stage.lines, bern];
+  const browsers = [];
   const { link } = await json("rehearse", "invite");
   for (const line of natives) peer(line, "rehearse", link);
   for (const line of [first, second]) {
@@ -53,12 +54,15 @@ export default async function company(outside, say) {
   }'`);
   await run(limit(bern.device, 0.6, 300, 4_000));
   const { findings } = await rehearse(LISTED);
-  assert.deepEqual(findings.map((it) => [it.kind, ...it.subjects].join(" ")).sort(), [
-    "blocked_udp 10.91.0.0/24 10.92.0.0/24",
-    "likely_vpn 10.95.0.0/24",
-    "thin_connection Bern",
-    "unlisted_subnet 10.94.0.0/24",
-  ]);
+  assert.deepEqual(
+    findings.map((finding) => [finding.kind, ...finding.subjects].join(" ")).sort(),
+    [
+      "blocked_udp 10.91.0.0/24 10.92.0.0/24",
+      "likely_vpn 10.95.0.0/24",
+      "thin_connection Bern",
+      "unlisted_subnet 10.94.0.0/24",
+    ],
+  );
 
   await second.inside("nft flush ruleset");
   await bern.carry(20);
@@ -86,12 +90,12 @@ export default async function company(outside, say) {
   await playOn(tabs, SECONDS / 2);
   await playOn(tabs, SECONDS / 2);
   await Promise.all([
-    ...viewers.map((it) => it.end()),
-    ...tabs.map((it) => it.goto("about:blank")),
+    ...viewers.map((viewer) => viewer.end()),
+    ...tabs.map((tab) => tab.goto("about:blank")),
   ]);
   const event = (await json("report", "hall")).by.site;
   for (const { name, copies } of healthy.sites) {
-    const real = event.find((it) => it.key === name).copies;
+    const real = event.find((site) => site.key === name).copies;
     say(`${name}: ${copies.toFixed(2)} copies in the rehearsal, ${real.toFixed(2)} in the event`);
     assert.ok(Math.abs(copies / real - 1) <= 0.2, name);
   }

@@ -13,10 +13,10 @@ export default async function rehearsalCpu(stage, say) {
   const session = await stage.browser.newBrowserCDPSession();
   const processes = async () => (await session.send("SystemInfo.getProcessInfo")).processInfo;
   const measure = async (what) => {
-    const before = new Map((await processes()).map((it) => [it.id, it.cpuTime]));
+    const before = new Map((await processes()).map((process) => [process.id, process.cpuTime]));
     await sleep(SECONDS * 1000);
     const used = (await processes()).reduce(
-      (sum, it) => sum + it.cpuTime - (before.get(it.id) ?? 0),
+      (sum, process) => sum + process.cpuTime - (before.get(process.id) ?? 0),
       0,
     );
     say(`${what}: ${((100 * used) / SECONDS).toFixed(1)} % of a core`);

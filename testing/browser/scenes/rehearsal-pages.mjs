@@ -14,12 +14,11 @@ export default async function rehearsalPages(outside, say) {
   const { link, script } = await rehearse(stage, "invite");
   const site = await serve((_, answer) => answer.end(begin(answer, "html", Buffer.from(script))));
   stage.servers.push(site);
-  const [staff, intranet] = [
-    await HideableTab.open(stage.browser, link),
-    await stage.tab(site.uri),
-  ];
+  const staff = await HideableTab.open(stage.browser, link);
+  const intranet = await stage.tab(site.uri);
   stage.tabs.push(staff);
-  const calls = () => performance.getEntries().filter((it) => it.initiatorType === "fetch").length;
+  const calls = () =>
+    performance.getEntries().filter((entry) => entry.initiatorType === "fetch").length;
   for (const tab of [staff, intranet]) await shows(tab, /Take part/);
   await rehearse(stage, "start --at 1h");
   for (const tab of [staff, intranet]) assert.equal(await tab.evaluate(calls), 0);
@@ -37,10 +36,12 @@ export default async function rehearsalPages(outside, say) {
   await shows(staff, /Trying again/);
   await stage.node.start();
   stage.peers.push(stage.node.program);
-  await reports((it) => it.devices === 2);
+  await reports((result) => result.devices === 2);
   await rehearse(stage, "start --at now --bitrate 400kbit --duration 10m");
   await shows(staff, /running at 0.4 Mbit/);
-  await reports((it) => it.offload > 0.35 && it.reach[0].connected && it.sites[0].download_bps);
+  await reports(
+    (result) => result.offload > 0.35 && result.reach[0].connected && result.sites[0].download_bps,
+  );
   const result = await rehearse(stage, "stop");
   say(JSON.stringify(result));
   assert.equal(result.viewers, 2);
@@ -50,7 +51,7 @@ export default async function rehearsalPages(outside, say) {
 
   await second.click(".espalier-sharing");
   await staff.evaluate(() => document.querySelector("#withdraw").click());
-  await reports((it) => it.devices === 0);
+  await reports((result) => result.devices === 0);
   await second.goto(`${link}0`);
   await second.click("#agree");
   await shows(second, /invitation is not valid/);

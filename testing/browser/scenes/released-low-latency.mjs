@@ -30,7 +30,8 @@ export default async function releasedLowLatency(stage, say) {
     await stage.compare(served, origin);
     const { counters, playout } = await statsOf(peer);
     const grown = (name) => counters[name] - before[index].counters[name];
-    const [cdn, others] = [grown("bytes_from_cdn"), grown("bytes_from_peers")];
+    const cdn = grown("bytes_from_cdn");
+    const others = grown("bytes_from_peers");
     const stalls = playout.stalls - before[index].playout.stalls;
     say(`peer ${index}: ${segments.size} segments, ${stalls} stalls;`);
     say(`  ${others} bytes from other viewers, ${cdn} from the CDN`);

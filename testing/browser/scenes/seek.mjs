@@ -16,23 +16,24 @@ export default async function seek(stage, say) {
   await player(stage, { fed: "by the CDN" });
   const tab = await player(stage);
   await playOn([tab], 1);
-  const [cdn, plain] = [(await statistics(tab)).bytesFromCdn, await plainly(tab)];
-  const { from, to } = await video(tab, (it) => {
-    const from = it.currentTime;
-    it.currentTime = it.seekable.start(0) + 6;
-    return { from, to: it.currentTime };
+  const cdn = (await statistics(tab)).bytesFromCdn;
+  const plain = await plainly(tab);
+  const { from, to } = await video(tab, (element) => {
+    const from = element.currentTime;
+    element.currentTime = element.seekable.start(0) + 6;
+    return { from, to: element.currentTime };
   });
-  const at = () => video(tab, (it) => it.currentTime);
+  const at = () => video(tab, (element) => element.currentTime);
   await until("it plays there", async () => (await at()) > to + 3);
   const more = (await statistics(tab)).bytesFromCdn - cdn;
 
-  await video(tab, (it) => it.pause());
+  await video(tab, (element) => element.pause());
   const before = (await statistics(tab)).bytesFromPeers;
   await until("it is fed while it pauses", async () => {
     return (await statistics(tab)).bytesFromPeers > before + 1e6;
   });
   const paused = await at();
-  await video(tab, (it) => it.play());
+  await video(tab, (element) => element.play());
   await until("it continues", async () => (await at()) > paused + 3);
   await flawless(stage, [tab]);
   say(

@@ -11,8 +11,9 @@ import { accessible, choose, says, share, shows, text } from "../watching.mjs";
 const SITE = "http://127.0.0.1:7380";
 
 const output = (program, ...words) => String(execFileSync(program, words, { stdio: "pipe" }));
-const picture = (it, name) => it.screenshot({ path: `../target/pictures/recordings/${name}.png` });
-const position = (tab) => tab.locator("#video").evaluate((it) => it.currentTime);
+const picture = (target, name) =>
+  target.screenshot({ path: `../target/pictures/recordings/${name}.png` });
+const position = (tab) => tab.locator("#video").evaluate((element) => element.currentTime);
 const length = async (tab) => Number(await tab.getAttribute("#seek", "max"));
 
 async function startSite(stage) {
@@ -71,9 +72,9 @@ async function rewinds(tab, say) {
   await until("it is live", async () => (await text(tab, "live")) === "LIVE");
 
   // Viewers often pause while the video buffers, as it does during this seek.
-  await tab.locator("#video").evaluate((it) => {
-    it.pause();
-    it.currentTime += 0.1;
+  await tab.locator("#video").evaluate((element) => {
+    element.pause();
+    element.currentTime += 0.1;
   });
   const paused = await length(tab);
   await until("the show has gone on", async () => (await length(tab)) > paused + 12);
@@ -91,16 +92,18 @@ async function downloads(dashboard, say) {
   const lengths = [video.nb_read_frames / 25, (audio.nb_read_frames * 1_024) / 48_000];
   say(`${download.suggestedFilename()} has ${lengths.join(" and ")} s, from ${video.start_time}`);
   assert.ok(video.start_time < 0.5);
-  for (const it of lengths) assert.ok(Math.abs(it - minutes * 60 - seconds) < 2);
+  for (const length of lengths) assert.ok(Math.abs(length - minutes * 60 - seconds) < 2);
 }
 
 export default async function recordings(stage, say) {
-  const [send, site] = [await encoder(stage), await startSite(stage)];
+  const send = await encoder(stage);
+  const site = await startSite(stage);
   const dashboard = await stage.tab(`${SITE}/dashboard#token=${site.token}`);
   const rows = dashboard.locator(".archive li");
   await dashboard.getByText("Record shows").click();
   await dashboard.click("dialog .primary");
-  const [sender, begun] = [send(site.ingest), Date.now()];
+  const sender = send(site.ingest);
+  const begun = Date.now();
   const live = await viewer(stage, "stream");
   await rewinds(live, say);
 
@@ -119,7 +122,7 @@ export default async function recordings(stage, say) {
   const id = await rows.getAttribute("id");
   assert.equal((await fetch(`${SITE}/player/recordings/${id}/index.m3u8`)).status, 401);
   const tabs = [await viewer(stage, id), await viewer(stage, id, 390)];
-  assert.ok(await tabs[1].locator("#video").evaluate((it) => it.played.start(0) < 1));
+  assert.ok(await tabs[1].locator("#video").evaluate((element) => element.played.start(0) < 1));
   assert.equal(await tabs[1].getAttribute("media-mute-button", "mediavolumelevel"), "high");
   await tabs[1].hover("#screen");
   await picture(tabs[1], "replay");

@@ -15,7 +15,8 @@ export default async function smallAudience(stage, say) {
   );
   const ratios = [];
   for (const count of [1, 2, 4]) {
-    const [front, control] = [await Front.start(stage, source), await Front.start(stage, source)];
+    const front = await Front.start(stage, source);
+    const control = await Front.start(stage, source);
     await stage.channel(`few-${count}-alone`, control, "--public");
     await stage.channel(`few-${count}`, front, "--public");
     await until("the signer has its sample", () => front.bytes > 500e3);
@@ -28,5 +29,5 @@ export default async function smallAudience(stage, say) {
     say(`${count} viewers: ${ratios.at(-1).toFixed(3)} times the bytes`);
     for (const tab of tabs) await tab.close();
   }
-  assert.ok(ratios.every((it) => it <= 1.05));
+  assert.ok(ratios.every((ratio) => ratio <= 1.05));
 }

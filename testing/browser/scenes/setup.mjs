@@ -30,7 +30,7 @@ async function publishByWhip([address, token]) {
   const { codecs } = window.RTCRtpSender.getCapabilities("video");
   link
     .addTransceiver(canvas.captureStream().getTracks()[0], { direction: "sendonly" })
-    .setCodecPreferences(codecs.filter((it) => /H264|VP9/.test(it.mimeType)));
+    .setCodecPreferences(codecs.filter((codec) => /H264|VP9/.test(codec.mimeType)));
   await link.setLocalDescription();
   const headers = { authorization: `Bearer ${token}`, "content-type": "application/sdp" };
   const answer = await fetch(address, { method: "POST", headers, body: link.localDescription.sdp });
@@ -77,7 +77,10 @@ async function onlyTheKeyPublishes(stage, send, { rtmp, srt, whip }, [tab]) {
 async function privateWins(machine, tabs, link) {
   const init = { credentials: "omit", cache: "no-store" };
   const status = () =>
-    tabs[0].evaluate(async (it) => (await fetch("/live/stream/index.m3u8", it)).status, init);
+    tabs[0].evaluate(
+      async (options) => (await fetch("/live/stream/index.m3u8", options)).status,
+      init,
+    );
   await machine.run("systemctl stop espalier-orchestrator");
   assert.equal(await status(), 200, "a public stream outlasts the node");
   await machine.run(SETUP);
@@ -137,7 +140,8 @@ async function secondStream(stage, machine, send, tabs) {
 }
 
 async function play(stage, say, machine) {
-  const [send, files] = [await encoder(stage), await machine.run(FILES)];
+  const send = await encoder(stage);
+  const files = await machine.run(FILES);
   const browsers = [await machine.browser(), await machine.browser()];
   await obstaclesAreNamed(machine);
   assert.equal(await machine.run(FILES), files);

@@ -7,7 +7,8 @@ import { flawless, player, playOn, statistics } from "../players.mjs";
 import { PROGRAMS, until } from "../processes.mjs";
 import { Router } from "../router.mjs";
 
-const [SYMMETRIC, NO_UDP] = [3, 4];
+const SYMMETRIC = 3;
+const NO_UDP = 4;
 
 /** Returns a device behind a symmetric NAT, whose router `maps` ports with this protocol. */
 async function home(stage, { blocksUdp = false, maps, claims }) {
@@ -22,7 +23,8 @@ async function home(stage, { blocksUdp = false, maps, claims }) {
 }
 
 function support(stage, device, name = stage.watched) {
-  const [peer, link] = [join(PROGRAMS, "espalier-peer"), `${stage.endpoint}/watch/${name}`];
+  const peer = join(PROGRAMS, "espalier-peer");
+  const link = `${stage.endpoint}/watch/${name}`;
   const [program, ...words] = device.command(peer, "support", link, "--upload", "50mbit");
   return stage.start(program, words);
 }
@@ -76,7 +78,7 @@ export default async function supporter(outside, say) {
   for (const [index, name] of ["behind a symmetric NAT", "without UDP"].entries()) {
     const now = await statistics(tabs[index]);
     const [peers, cdn] = ["bytesFromPeers", "bytesFromCdn"].map(
-      (it) => now[it] - before[index][it],
+      (name) => now[name] - before[index][name],
     );
     const share = Math.round((100 * peers) / (peers + cdn));
     say(`Chromium ${name} got ${share} % from the supporter`);

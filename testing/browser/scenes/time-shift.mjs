@@ -55,7 +55,8 @@ class EventOrigin extends Origin {
 /** Returns the time from a seek until its first frame, in ms. Negative positions count from the end. */
 const seek = (tab, to) =>
   tab.evaluate(async (to) => {
-    const [video, began] = [document.querySelector("video"), performance.now()];
+    const video = document.querySelector("video");
+    const began = performance.now();
     video.currentTime = to < 0 ? video.duration + to : to;
     await new Promise((resolve) => (video.onseeked = resolve));
     return performance.now() - began;
@@ -103,7 +104,7 @@ async function share(stage, origin, page, count, say) {
   await reaches(tabs.at(-1), origin.began ? 20 : 40);
   await flawless(stage, tabs, origin);
   const shares = await Promise.all(tabs.map(offload));
-  const mean = Math.round(shares.reduce((sum, it) => sum + it) / count);
+  const mean = Math.round(shares.reduce((sum, share) => sum + share) / count);
   say(`${mean} % from other viewers (${shares.map(Math.round).join(", ")})`);
   assert.ok(mean >= 60);
   return tabs;
@@ -177,7 +178,8 @@ async function event(stage, origin, page, say) {
   const replaying = await share(stage, origin, page, 2, say.bind(null, "replay:"));
   const tabs = [...live, ...late, ...replaying];
   const all = await received(tabs);
-  const [before, after] = [await received(late, edge), await received(replaying, Infinity)];
+  const before = await received(late, edge);
+  const after = await received(replaying, Infinity);
   const shifted = { all: before.all + after.all, fromPeers: before.fromPeers + after.fromPeers };
   await close(tabs);
   await reportsShiftedPart(stage, all, shifted, say);

@@ -10,7 +10,8 @@ const SKEW_S = 10;
 
 export default async function tokenExpires(stage, say) {
   await stage.native();
-  const [valid, issued] = [stage.token, performance.now()];
+  const valid = stage.token;
+  const issued = performance.now();
   const words = ["token", "issue", "--channel", stage.watched, "--ttl", `${LIFETIME_S}s`];
   stage.token = (await stage.cli(...words)).trim();
   const tab = await player(stage, { careless: true });

@@ -79,7 +79,8 @@ impl Clients {
         };
         self.moments += 1;
         self.values += 1;
-        let (invoked, value) = (self.moments, self.values);
+        let invoked = self.moments;
+        let value = self.values;
         let Some(asking) = self.clients.get_mut(client as usize) else {
             return;
         };
@@ -93,7 +94,8 @@ impl Clients {
         };
         asking.pending = Some(Pending { channel: channel.clone(), request, invoked });
         context.after(ANSWER_TIMEOUT, Event::Late(client, invoked));
-        let (there, back) = (self.rng.millis(0, 8), self.rng.millis(0, 8));
+        let there = self.rng.millis(0, 8);
+        let back = self.rng.millis(0, 8);
         let process = me.clone();
         let policy = match context.bug {
             Some(Bug::LeaseReads) => ReadPolicy::LeaseRead,
@@ -125,7 +127,8 @@ impl Clients {
             return;
         };
         context.audit.note(pending.invoked ^ 0xc11e47, || {
-            let (channel, request) = (&pending.channel, pending.request);
+            let channel = &pending.channel;
+            let request = pending.request;
             let response = answer.response;
             format!("client {client}: {channel} {request:?}: {response:?}")
         });

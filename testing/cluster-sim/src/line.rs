@@ -74,7 +74,8 @@ impl Line {
         A: Fn(Endpoint) -> BoxFuture<'static, Result<T, Stopped>> + Send + Sync + 'static,
     {
         let address = self.address().ok_or(Lost::Refused)?;
-        let (to, group) = (self.to, self.group);
+        let to = self.to;
+        let group = self.group;
         let Lines { network, from, .. } = &self.lines;
         let ask =
             move |there: &Arc<_>| Some(ask(crate::network::Listener::group(there, to, group)?));
@@ -177,7 +178,8 @@ impl RaftNetworkV2<Types<Rt>> for Line {
         _cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types<Rt>>, StreamingError<Types<Rt>>> {
-        let (sent, mut content) = (snapshot.snapshot, Vec::new());
+        let sent = snapshot.snapshot;
+        let mut content = Vec::new();
         let read = sent.open().and_then(|mut file| file.read_to_end(&mut content));
         read.expect("invariant: memory can be read");
         let ask = move |there: Endpoint| install(&there, vote, sent.meta(), &content);

@@ -219,7 +219,8 @@ mod tests {
                 // Each operation takes effect at its own time, between its invocation and its
                 // return.
                 let at = number * 10;
-                let (invoked, returned) = (at - rng.below(25).min(at), at + rng.below(25));
+                let invoked = at - rng.below(25).min(at);
+                let returned = at + rng.below(25);
                 let unknown = rng.chance(150);
                 let (request, mut response) = match rng.below(3) {
                     0 => (Request::Read, Response::Value(value)),

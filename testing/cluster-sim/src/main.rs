@@ -167,7 +167,8 @@ fn run(arguments: &ClusterArguments) -> Run {
 
 fn parse_seeds(text: &str) -> Result<Range<u64>, String> {
     let parts = text.split_once("..").and_then(|(first, end)| {
-        let (first, end) = (first.parse::<u64>().ok()?, end.parse::<u64>().ok()?);
+        let first = first.parse::<u64>().ok()?;
+        let end = end.parse::<u64>().ok()?;
         (first < end).then_some(first..end)
     });
     parts.ok_or_else(|| format!("{text:?} is not like 1..500"))

@@ -208,7 +208,9 @@ impl SimNetwork {
             let most = quality.slowest * if late { 60 } else { 1 };
             quality.distance + rng.time(FASTEST, most)
         };
-        let (there, back, later) = (delay(), delay(), delay());
+        let there = delay();
+        let back = delay();
+        let later = delay();
         CallConditions {
             there,
             back,
@@ -245,7 +247,9 @@ impl SimNetwork {
         let ask = Arc::new(ask);
         let (answer, answered) = oneshot::channel();
         if let Some(again) = conditions.again {
-            let (network, ask, address) = (self.clone(), Arc::clone(&ask), address.clone());
+            let network = self.clone();
+            let ask = Arc::clone(&ask);
+            let address = address.clone();
             spawn_in(None, async move {
                 Rt::sleep(again).await;
                 if let Arrival::There(there) = network.reach(from, &address)

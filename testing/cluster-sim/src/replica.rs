@@ -38,7 +38,8 @@ pub(crate) async fn start_group<R: Replica + Default>(
     disk: &Mounted,
     audit: &Audit,
 ) -> Result<GroupOf<R>, StartError> {
-    let (node, group) = (placement.node, placement.group);
+    let node = placement.node;
+    let group = placement.group;
     let (log, snapshots) = disk.group(group);
     let replica = Audited { state: R::default(), group, node, audit: audit.clone() };
     Group::start(placement, lines.of(group), log, snapshots, replica).await

@@ -84,7 +84,8 @@ mod tests {
     fn tasks_of_a_dead_node_are_never_polled_again() {
         let mut runtime = SimRuntime::with_seed(1);
         runtime.block_on(async {
-            let (life, other) = (ProcessLife::new(1, 1), ProcessLife::new(2, 1));
+            let life = ProcessLife::new(1, 1);
+            let other = ProcessLife::new(2, 1);
             let count = Arc::new(AtomicU32::new(0));
             for life in [&life, &other] {
                 let count = Arc::clone(&count);

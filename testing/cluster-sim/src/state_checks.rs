@@ -151,19 +151,21 @@ fn unsettled_cells(world: &World, state: &ShardState) -> Option<String> {
             .cells
             .cells
             .iter()
-            .any(|it| matches!(it.phase, CellPhase::Starting | CellPhase::Closing))
+            .any(|cell| matches!(cell.phase, CellPhase::Starting | CellPhase::Closing))
         {
             return Some(format!("{channel} has {:?}", kept.cells.cells));
         }
     }
     let listed = cells(state);
-    let watched = world.audience.peers.values().map(|it| it.channel.cell(it.cell.unwrap_or(0)));
+    let watched =
+        world.audience.peers.values().map(|peer| peer.channel.cell(peer.cell.unwrap_or(0)));
     let mut used = watched.chain(state.further_cells().map(|(cell, _)| cell.clone()));
     if let Some(cell) = used.find(|cell| !listed.contains_key(cell)) {
         return Some(format!("{cell} has closed, but has a state or a peer"));
     }
-    let is_old =
-        |node: &&Node| node.me.group.read(|_, it| it.state.outline_hash()) != state.outline_hash();
+    let is_old = |node: &&Node| {
+        node.me.group.read(|_, replica| replica.state.outline_hash()) != state.outline_hash()
+    };
     world
         .nodes
         .values()

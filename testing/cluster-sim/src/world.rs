@@ -276,7 +276,7 @@ impl World {
 
     /// Lets an API client call a node: usually one that believes it leads, otherwise any.
     fn client(&mut self, client: u32) {
-        let all: Vec<&Node> = self.nodes.range(..=self.plan.nodes).map(|it| it.1).collect();
+        let all: Vec<&Node> = self.nodes.range(..=self.plan.nodes).map(|entry| entry.1).collect();
         let leaders: Vec<&Node> = all.iter().filter(|node| node.leads()).copied().collect();
         let calls_leader = self.context.rng.chance(900) && !leaders.is_empty();
         let called = if calls_leader { leaders } else { all };
@@ -301,7 +301,8 @@ impl World {
             keeping: false,
         };
         let placement = Placement { node, group: SHARD, settings: self.plan.settings };
-        let (disk, audit) = (self.disks[&node].clone(), self.context.audit.clone());
+        let disk = self.disks[&node].clone();
+        let audit = self.context.audit.clone();
         let mail = self.context.mail.clone();
         spawn_in(Some(Arc::clone(&life)), async move {
             match start_group(placement, &lines, &disk.mount(), &audit).await {

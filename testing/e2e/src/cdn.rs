@@ -148,7 +148,8 @@ impl Cdn {
 }
 
 fn configure(directory: &Path, served: &Path, address: &str, rate: Option<u64>) -> String {
-    let (directory, served) = (directory.display(), served.display());
+    let directory = directory.display();
+    let served = served.display();
     let rate = rate.unwrap_or(0);
     // As root, nginx gives its directories to its worker user. That user may not exist in a user
     // namespace.

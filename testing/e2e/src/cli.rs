@@ -56,7 +56,7 @@ impl Cli {
         let program = binary("espalier")?;
         Ok(Self {
             program,
-            endpoints: endpoints.iter().map(|&it| it.to_owned()).collect(),
+            endpoints: endpoints.iter().map(|&endpoint| endpoint.to_owned()).collect(),
             token: token.to_owned(),
         })
     }

@@ -114,7 +114,8 @@ impl Shared {
     /// Answers like an edge: from its cache, or with what the origin says now.
     fn cached(&self, path: &str) -> Answer {
         let mut parts = path.split(['/', '?']).skip(2);
-        let (origin, file) = (parts.next().unwrap_or_default(), parts.next());
+        let origin = parts.next().unwrap_or_default();
+        let file = parts.next();
         let (Some(habits), Some(file)) = (self.origins.get(origin), file) else {
             return (404, Vec::new());
         };

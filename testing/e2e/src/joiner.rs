@@ -73,7 +73,8 @@ impl Joiner {
     /// When the endpoint is not a valid URI.
     pub fn begin(&self, door: &Door, endpoint: &str) -> Result<Join> {
         let open = opening(&door.channel, self.next.fetch_add(1, Ordering::Relaxed), 0);
-        let (line, door) = (self.line(endpoint)?, door.clone());
+        let line = self.line(endpoint)?;
+        let door = door.clone();
         let (tell, told) = blocking::channel();
         self.runtime.spawn(async move {
             // The caller may have dropped the `Join`.
@@ -90,7 +91,8 @@ impl Joiner {
     pub fn load(&self, door: &Door, endpoints: &[String], stay: Duration) -> Result<Load> {
         let mut lines: Vec<Channel> =
             endpoints.iter().map(|endpoint| self.line(endpoint)).collect::<Result<_>>()?;
-        let (door, first) = (door.clone(), self.next.fetch_add(1 << 32, Ordering::Relaxed));
+        let door = door.clone();
+        let first = self.next.fetch_add(1 << 32, Ordering::Relaxed);
         let joins = Arc::new(AtomicU64::new(0));
         let count = Arc::clone(&joins);
         let task = self.runtime.spawn(async move {

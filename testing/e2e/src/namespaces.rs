@@ -249,7 +249,8 @@ impl Uplink {
         directory: &Path,
     ) -> Result<Process> {
         gated(name, program, arguments, directory, |process| {
-            let (outer, inner) = (format!("line{}", self.number), "eth0");
+            let outer = format!("line{}", self.number);
+            let inner = "eth0";
             plug((&outer, "hub"), (inner, &self.address()), process)?;
             let queue = shaper(&self.down);
             run("tc", &format!("qdisc add dev {outer} root {queue}"))?;

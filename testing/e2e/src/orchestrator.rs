@@ -122,7 +122,8 @@ impl Orchestrator {
         );
         let limits = own.find("[limits]").map_or("", |at| &own[at..]);
         let arguments = configured(&directory, &format!("role = \"gateway\"\n{text}{limits}"))?;
-        let (programs, token) = (self.programs.clone(), self.token.clone());
+        let programs = self.programs.clone();
+        let token = self.token.clone();
         let mut gateway =
             Self::launch(number, Ground::Plain, programs, directory, arguments, token)?;
         gateway.admin = place.admin;

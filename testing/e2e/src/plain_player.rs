@@ -110,7 +110,8 @@ impl Shared {
 
     fn load(&self, name: &str, stop: &Stop) -> Result<String, u16> {
         let (folder, _) = self.url.rsplit_once('/').unwrap_or_default();
-        let (mut retries, mut pause) = (0, FIRST_PAUSE);
+        let mut retries = 0;
+        let mut pause = FIRST_PAUSE;
         loop {
             let answer = self.http.get(&format!("{folder}/{name}"), RESPONSE_TIMEOUT);
             let status = match answer {

@@ -38,7 +38,9 @@ pub fn parse(text: &str) -> Option<Playlist> {
     let mut playlist = Playlist::default();
     let mut sequence = 0;
     let mut init = None;
-    let (mut duration_ms, mut dated, mut discontinuity) = (0, false, false);
+    let mut duration_ms = 0;
+    let mut dated = false;
+    let mut discontinuity = false;
     for line in lines.filter(|line| !line.is_empty()) {
         if let Some(value) = line.strip_prefix("#EXT-X-MEDIA-SEQUENCE:") {
             sequence = value.parse().ok()?;

@@ -221,7 +221,8 @@ mod tests {
     #[test]
     fn publishes_files_and_makes_faults() {
         let directory = tempfile::tempdir().unwrap();
-        let (work, served) = (directory.path().join("work"), directory.path().join("served"));
+        let work = directory.path().join("work");
+        let served = directory.path().join("served");
         fs::create_dir(&work).unwrap();
         fs::create_dir(&served).unwrap();
         let publisher = Publisher::start(&work, &served).unwrap();

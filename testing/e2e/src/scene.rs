@@ -153,7 +153,7 @@ impl Scene {
         create_channel(&cli, &origin_url, signer.as_ref(), setup.policy.as_deref(), path)?;
         let token = cli.issue_token(CHANNEL)?;
         let invitation = Invitation {
-            endpoints: endpoints.iter().map(|&it| it.to_owned()).collect(),
+            endpoints: endpoints.iter().map(|&endpoint| endpoint.to_owned()).collect(),
             channel: CHANNEL.to_owned(),
             token,
         };
@@ -440,14 +440,16 @@ fn stop_nodes(nodes: &mut [Orchestrator]) -> Result<()> {
 pub fn start_nodes(setup: &Setup, path: &Path) -> Result<Vec<Orchestrator>> {
     let host = &setup.address;
     if setup.cluster.is_empty() {
-        let (address, admin) = (free_address(host)?, free_address(host)?);
+        let address = free_address(host)?;
+        let admin = free_address(host)?;
         let node = Orchestrator::start(path, &address, &admin, setup.keeping)?;
         return Ok(vec![node]);
     }
     let key = path.join("key");
     fs::create_dir_all(&key)?;
     Cli::found_cluster(&key)?;
-    let (grounds, programs) = (setup.cluster.clone(), setup.programs.as_deref());
+    let grounds = setup.cluster.clone();
+    let programs = setup.programs.as_deref();
     Orchestrator::found(path, &key, host, &setup.limits, grounds, programs)
 }
 

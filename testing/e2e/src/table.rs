@@ -23,7 +23,7 @@ impl Measured {
 
     /// Returns one value for each run. A run that lacks the figure is left out.
     fn values(&self, name: &str) -> Vec<f64> {
-        let of = |run: &Run| Some(run.iter().find(|(it, _)| it == name)?.1);
+        let of = |run: &Run| Some(run.iter().find(|(measure, _)| measure == name)?.1);
         self.runs.iter().filter_map(of).collect()
     }
 }
@@ -48,7 +48,9 @@ pub fn table(programs: &[Measured]) -> String {
     let [first, others @ ..] = programs else { return String::new() };
     let mut head = vec!["figure".to_owned(), first.whose.to_owned()];
     head.extend(
-        others.iter().flat_map(|it| [it.whose.to_owned(), format!("ratio to {}", it.whose)]),
+        others
+            .iter()
+            .flat_map(|other| [other.whose.to_owned(), format!("ratio to {}", other.whose)]),
     );
     let rule = vec!["---".to_owned(); head.len()];
     let mut rows = vec![head, rule];

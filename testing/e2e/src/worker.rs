@@ -31,8 +31,10 @@ impl<T: Send + Sync + 'static> Worker<T> {
         shared: T,
         work: impl FnOnce(&T, &Stop) + Send + 'static,
     ) -> io::Result<Self> {
-        let (shared, stop) = (Arc::new(shared), Stop::default());
-        let (state, told) = (Arc::clone(&shared), stop.clone());
+        let shared = Arc::new(shared);
+        let stop = Stop::default();
+        let state = Arc::clone(&shared);
+        let told = stop.clone();
         let thread = thread::Builder::new().name(name).spawn(move || work(&state, &told))?;
         Ok(Self { shared, stop, thread: Some(thread) })
     }

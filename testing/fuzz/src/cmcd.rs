@@ -16,6 +16,8 @@ pub(crate) fn run(input: &[u8]) {
     if let Ok(events) = event::parse(&body) {
         assert!(events.len() <= body.lines().count());
         // Sessions multiply these by times, and cast times to signed numbers.
-        assert!(events.iter().all(|it| it.bitrate_kbps < Some(1 << 27) && it.time < 1 << 50));
+        assert!(
+            events.iter().all(|event| event.bitrate_kbps < Some(1 << 27) && event.time < 1 << 50)
+        );
     }
 }

@@ -25,7 +25,7 @@ pub(crate) fn run(input: &[u8]) {
 fn link(mut rest: Bytes) {
     let mut bundle = Bundle::default();
     while !rest.is_empty() {
-        let end = rest.windows(2).position(|it| it == b"||").unwrap_or(rest.len());
+        let end = rest.windows(2).position(|window| window == b"||").unwrap_or(rest.len());
         let message = rest.slice(..end);
         rest = rest.slice(rest.len().min(end + 2)..);
         if let Ok(ping) = Ping::decode(&message) {
@@ -40,7 +40,8 @@ fn link(mut rest: Bytes) {
 
 fn statement(payload: &[u8]) {
     let (raw, key) = &*KEYS;
-    let (trusted, id) = (TrustedKeys::new([key.public_key()]), key.public_key().id());
+    let trusted = TrustedKeys::new([key.public_key()]);
+    let id = key.public_key().id();
     let signature = raw.sign(&[SIGNING_DOMAIN, payload].concat()).to_bytes();
     let payload = Bytes::copy_from_slice(payload);
     assert!(SignedStatement::decode(payload.clone(), &trusted).is_err());

@@ -11,7 +11,8 @@ pub(crate) fn run(input: &[u8]) {
     let mut pieces = input.splitn(2, |byte| *byte == b'\n');
     let base = String::from_utf8_lossy(pieces.next().unwrap_or_default());
     let versions = pieces.next().unwrap_or_default().splitn(VERSIONS, |byte| *byte == b'\x0c');
-    let (mut variables, mut known) = (Variables::new(), None);
+    let mut variables = Variables::new();
+    let mut known = None;
     for body in versions {
         let numbers =
             hls::Renumbering { media_sequence: 1, discontinuity_sequence: 1, begins_run: true };

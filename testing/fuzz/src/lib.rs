@@ -62,7 +62,8 @@ impl Target {
     pub fn check(&self, input: &[u8]) -> AllocationInfo {
         let input = repeated(input);
         let used = measure(|| (self.run)(&input));
-        let (length, limit) = (input.len(), self.base + self.per_byte * input.len() as u64);
+        let length = input.len();
+        let limit = self.base + self.per_byte * input.len() as u64;
         assert!(used.bytes_max <= limit, "{length} bytes take {} at once", used.bytes_max);
         assert!(used.bytes_total <= TURNOVER * limit, "{length} bytes take {}", used.bytes_total);
         used

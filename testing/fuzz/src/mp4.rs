@@ -10,8 +10,10 @@ pub(crate) fn run(input: &[u8]) {
 
 /// Returns the number of pieces, and whether the input is a whole init section or segment.
 fn read(input: &[u8], at_once: usize) -> (usize, [Completeness; 2]) {
-    let (mut pieces, mut check) = (Pieces::default(), CompletenessCheck::default());
-    let (mut count, mut timescale) = (0, None);
+    let mut pieces = Pieces::default();
+    let mut check = CompletenessCheck::default();
+    let mut count = 0;
+    let mut timescale = None;
     for bytes in input.chunks(at_once) {
         check.push(bytes);
         pieces.push(bytes);
@@ -23,7 +25,7 @@ fn read(input: &[u8], at_once: usize) -> (usize, [Completeness; 2]) {
                     timescale = Timescale::read(&init);
                 }
                 Piece::Fragment(fragment) => {
-                    let timing = timescale.and_then(|it| it.timing(&fragment));
+                    let timing = timescale.and_then(|timescale| timescale.timing(&fragment));
                     assert!(frame_count(&fragment).is_some() || timing.is_none());
                 }
             }

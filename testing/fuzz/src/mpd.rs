@@ -13,7 +13,8 @@ const VERSIONS: usize = 2;
 const LISTED: usize = 16;
 
 pub(crate) fn run(input: &[u8]) {
-    let (mut reader, mut now) = (Reader::new(URI), UNIX_EPOCH + Duration::from_secs(1_000));
+    let mut reader = Reader::new(URI);
+    let mut now = UNIX_EPOCH + Duration::from_secs(1_000);
     for body in input.splitn(VERSIONS, |byte| *byte == b'\x0c').filter(|body| is_mpd(body)) {
         let url = URI.parse().expect("invariant: the constant is a URL");
         let answer =

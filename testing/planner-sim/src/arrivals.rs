@@ -206,7 +206,8 @@ mod tests {
         {
             early += 1;
         }
-        let (mut joined, end) = (0, 86_400_000 + 1_000_000);
+        let mut joined = 0;
+        let end = 86_400_000 + 1_000_000;
         while arriving.pop(end, &mut audience).is_some() {
             joined += 1;
         }

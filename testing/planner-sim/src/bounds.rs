@@ -181,7 +181,7 @@ mod tests {
             let capacities: Vec<_> = peers.iter().map(|(capacity, _)| *capacity).collect();
             let hazard = |peer: usize| f64::from(peers[peer].1) / 1e4;
             let n = u32::try_from(peers.len()).unwrap();
-            let hazards = (0..peers.len()).flat_map(|it| vec![hazard(it); capacities[it] as usize]);
+            let hazards = (0..peers.len()).flat_map(|peer| vec![hazard(peer); capacities[peer] as usize]);
             let depths = depths(roots, capacities.iter().copied());
             let bound = interruptions(hazards.collect(), n, n, roots, &depths);
             let rate = |parents: &[Option<usize>]| {

@@ -151,7 +151,8 @@ impl Cells {
         event: impl FnOnce(&mut Planner, [PeerSlot; N]),
     ) {
         let viewers = peers.map(|peer| &self.viewers[peer.0 as usize]);
-        let (number, slots) = (viewers[0].cell, viewers.map(|viewer| viewer.slot));
+        let number = viewers[0].cell;
+        let slots = viewers.map(|viewer| viewer.slot);
         if peers.iter().all(|peer| self.find(*peer).is_some())
             && viewers.iter().all(|viewer| viewer.cell == number)
         {
@@ -206,7 +207,7 @@ impl Cells {
     fn plan(&mut self, now: Duration) {
         let members = Members(&self.cells, &self.viewers);
         if let Some(next) = self.division.plan(&self.table, &members, now) {
-            for closed in self.table.cells.iter().filter(|it| next.cell(it.number).is_none()) {
+            for closed in self.table.cells.iter().filter(|cell| next.cell(cell.number).is_none()) {
                 self.cells[closed.number as usize] = None;
             }
             self.table = next;
@@ -261,7 +262,7 @@ impl Cells {
 
     pub(crate) fn children(&self, peer: PeerSlot, tree: TreeId) -> impl Iterator<Item = PeerSlot> {
         self.find(peer).into_iter().flat_map(move |(cell, slot)| {
-            cell.planner.children(slot, tree).filter_map(|it| cell.in_channel(it))
+            cell.planner.children(slot, tree).filter_map(|child| cell.in_channel(child))
         })
     }
 

@@ -132,7 +132,8 @@ mod tests {
     fn the_hazard_is_the_share_that_ends() {
         let mut rng = SimRng::new(2);
         for age in [10.0, 100.0, 1000.0] {
-            let (mut reached, mut ended) = (0.0, 0.0);
+            let mut reached = 0.0;
+            let mut ended = 0.0;
             for _ in 0..2_000_000 {
                 let life = VELOSO.draw(&mut rng);
                 reached += f64::from(u8::from(life > age));
@@ -147,7 +148,8 @@ mod tests {
     fn an_ongoing_life_has_as_much_before_as_after_it() {
         let mut rng = SimRng::new(3);
         let draws = 200_000;
-        let (mut age, mut left) = (0.0, 0.0);
+        let mut age = 0.0;
+        let mut left = 0.0;
         for _ in 0..draws {
             let (before, after) = VELOSO.draw_ongoing(&mut rng);
             age += before.ln();

@@ -63,7 +63,8 @@ pub(crate) fn figures(arguments: &FiguresArguments) -> Result<(), Failure> {
                 ..PlannerRun::new(scenario.clone(), seed)
             })?;
             expect_sound(&report)?;
-            let (run, now) = (format!("{name}-seed-{seed}"), figures_of(&report));
+            let run = format!("{name}-seed-{seed}");
+            let now = figures_of(&report);
             say(format!(
                 "[{run}]\n{}",
                 toml::to_string(&now).or_fail("the figures cannot be shown")?
@@ -71,7 +72,7 @@ pub(crate) fn figures(arguments: &FiguresArguments) -> Result<(), Failure> {
             let before = stored.insert(run.clone(), now.clone()).unwrap_or_default();
             let mut found = regressions(name, &now, if *store { &now } else { &before });
             found.extend(too_slow(&report, reference_us()));
-            worse.extend(found.iter().map(|it| format!("{run}: {it}")));
+            worse.extend(found.iter().map(|finding| format!("{run}: {finding}")));
         }
     }
     if !worse.is_empty() {
@@ -94,7 +95,8 @@ fn one_cell(scenario: Scenario) -> Scenario {
 
 fn figures_of(report: &Report) -> Figures {
     let Report { averages, ratios, crowd, .. } = report;
-    let settled = crowd.as_ref().map(|it| it.seconds_to_twice_the_target.unwrap_or(f64::INFINITY));
+    let settled =
+        crowd.as_ref().map(|crowd| crowd.seconds_to_twice_the_target.unwrap_or(f64::INFINITY));
     let figures = [
         ("cdn_percent", Some(100.0 * (1.0 - averages.offload))),
         ("depth", Some(averages.mean_depth)),
@@ -138,7 +140,12 @@ fn too_slow(report: &Report, reference_us: f64) -> Vec<String> {
     let limits = [
         ("steady", "the mean event", speed.total_us / report.events as f64, 20.0),
         ("steady", "the slowest event", speed.worst_event_us, 10_000.0),
-        ("steady", "a rebuild", replays.as_ref().map_or(0.0, |it| it.rebuild_us), 1_000_000.0),
+        (
+            "steady",
+            "a rebuild",
+            replays.as_ref().map_or(0.0, |replays| replays.rebuild_us),
+            1_000_000.0,
+        ),
         ("region-loss", "the slowest slice or event", speed.worst_event_us, 10_000.0),
     ];
     let limits = limits.into_iter().filter(|(scenario, ..)| *scenario == report.scenario);

@@ -50,11 +50,13 @@ fn one(run: &Driver, slot: PeerSlot, tree: TreeId) -> Option<f64> {
                 return Some(sum + NEAR_MS + access);
             }
             SourceSlot::Peer(parent) => {
-                let turn = run.cells.children(parent, tree).take_while(|it| *it != at).count() + 1;
+                let turn =
+                    run.cells.children(parent, tree).take_while(|child| *child != at).count() + 1;
                 let uplink = audience.real_uplink_kbps(parent);
                 let each = CHUNK_KBIT / uplink * 1000.0;
                 sum += turn as f64 * each;
-                let (one, other) = (audience.viewer(at).location, audience.viewer(parent).location);
+                let one = audience.viewer(at).location;
+                let other = audience.viewer(parent).location;
                 sum += one.latency_ms(other);
                 at = parent;
             }

@@ -168,8 +168,9 @@ mod tests {
     fn providers_of_a_share_are_one_in_each_region() {
         let mut rng = SimRng::new(2);
         let all = (0..50_000).map(|_| Nat::default().draw(&mut rng));
-        let hit: Vec<_> = all.filter(|it| it.at_provider_of_share(0.15)).collect();
-        let providers: std::collections::BTreeSet<_> = hit.iter().map(|it| it.provider).collect();
+        let hit: Vec<_> = all.filter(|location| location.at_provider_of_share(0.15)).collect();
+        let providers: std::collections::BTreeSet<_> =
+            hit.iter().map(|location| location.provider).collect();
         assert_eq!(providers.len(), 16);
         let part = hit.len() as f64 / 50_000.0;
         assert!((0.1..0.2).contains(&part), "{part}");

@@ -27,7 +27,8 @@ impl Replays {
         let (one, micros) = cpu_micros(rebuild);
         self.rebuilds += 1;
         self.rebuild_us = self.rebuild_us.max(micros);
-        let mut findings: Vec<_> = one.check().iter().map(|it| format!("replay: {it:?}")).collect();
+        let mut findings: Vec<_> =
+            one.check().iter().map(|finding| format!("replay: {finding:?}")).collect();
         let hashes = [live, &one, &rebuild()].map(Planner::state_hash);
         if hashes.iter().any(|hash| *hash != hashes[0]) {
             findings.push(format!("replay: other states after {now:?}: {hashes:x?}"));

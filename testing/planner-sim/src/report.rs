@@ -84,7 +84,8 @@ pub struct Report {
 
 impl Report {
     pub(crate) fn of(run: &Driver, seed: u64) -> Self {
-        let (samples, counts) = (&run.samples, &run.counts);
+        let samples = &run.samples;
+        let counts = &run.counts;
         let average = |of: fn(&Sample) -> f64| mean(samples.iter().map(of));
         let viewers = average(|sample| sample.viewers.into());
         let hours = viewers * f64::from(run.scenario.seconds) / 3600.0;
@@ -97,7 +98,9 @@ impl Report {
             least_roots: average(|sample| sample.least_roots.into()),
             offload: average(|sample| sample.offload),
             interruptions_per_viewer_hour: counts.interruptions as f64 / hours / stripes,
-            least_interruptions: mean(samples.iter().filter_map(|it| it.least_interruptions)),
+            least_interruptions: mean(
+                samples.iter().filter_map(|sample| sample.least_interruptions),
+            ),
         };
         let crowd = run.crowd();
         let cells = run.cells.cell_sizes();
@@ -143,7 +146,8 @@ impl Report {
             replays.second_run.clone_from(&again.state_hash);
         }
         if again.state_hash != self.state_hash {
-            let (one, other) = (&self.state_hash, &again.state_hash);
+            let one = &self.state_hash;
+            let other = &again.state_hash;
             self.findings.push(format!("two runs: {one} and {other} in the end"));
         }
     }

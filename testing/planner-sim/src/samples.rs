@@ -48,7 +48,8 @@ impl Driver {
 
     /// Takes a sample of the trees and the audience.
     pub(crate) fn sample(&self) -> Sample {
-        let (audience, viewers) = (&self.audience, self.audience.viewers_here);
+        let audience = &self.audience;
+        let viewers = self.audience.viewers_here;
         let ready = audience.known().filter(|viewer| self.is_ready(viewer));
         let ready_slots = ready.map(|viewer| u64::from(audience.capacity(viewer))).sum();
         let places = || audience.places.iter().filter(|place| place.source.is_some());
@@ -56,18 +57,23 @@ impl Driver {
             at_ms: self.now - self.measurement_start,
             viewers,
             least_roots: (0..self.scenario.channel.tracks.len())
-                .map(|it| self.least_roots(it))
+                .map(|track| self.least_roots(track))
                 .sum(),
             least_roots_now: bounds::roots(viewers * self.stripes(), ready_slots, self.target()),
-            offload: places().filter(|it| it.fed).count() as f64 / places().count().max(1) as f64,
+            offload: places().filter(|place| place.fed).count() as f64
+                / places().count().max(1) as f64,
             ..Sample::default()
         };
-        let (mut depths, mut least_depths, mut members) = (0.0, 0.0, 0);
+        let mut depths = 0.0;
+        let mut least_depths = 0.0;
+        let mut members = 0;
         for tree in &self.trees {
             let roots = self.cells.planners().map(|planner| planner.root_count(*tree)).sum();
             sample.roots += roots;
             least_depths += self.least_depths(tree.track.0 as usize, roots);
-            for (depth, count) in self.cells.planners().flat_map(|it| (0..).zip(it.levels(*tree))) {
+            for (depth, count) in
+                self.cells.planners().flat_map(|planner| (0..).zip(planner.levels(*tree)))
+            {
                 depths += f64::from(depth * count);
                 members += count;
             }
@@ -85,12 +91,15 @@ impl Driver {
     pub(crate) fn crowd(&self) -> Option<Crowd> {
         let flash = self.scenario.arrivals.flash?;
         let over = (flash.at_seconds + flash.over_seconds) * 1000;
-        let settled =
-            self.samples.iter().find(|it| it.at_ms >= over && it.roots <= 2 * self.target());
+        let settled = self
+            .samples
+            .iter()
+            .find(|sample| sample.at_ms >= over && sample.roots <= 2 * self.target());
         Some(Crowd {
             peak_roots: self.samples.iter().map(|sample| sample.roots).max()?,
             least_peak_roots: self.samples.iter().map(|sample| sample.least_roots_now).max()?,
-            seconds_to_twice_the_target: settled.map(|it| f64::from(it.at_ms - over) / 1000.0),
+            seconds_to_twice_the_target: settled
+                .map(|sample| f64::from(sample.at_ms - over) / 1000.0),
         })
     }
 
@@ -110,18 +119,20 @@ impl Driver {
         // stripes. A peer without UDP is always a root without children.
         let viewers = self.audience.known().filter(|viewer| viewer.track == track);
         let (cut_off, others): (Vec<&Viewer>, _) =
-            viewers.partition(|it| it.location.nat == NatClass::NoUdp);
+            viewers.partition(|viewer| viewer.location.nat == NatClass::NoUdp);
         let roots = roots.saturating_sub(cut_off.len().try_into().unwrap_or(u32::MAX)).max(1);
-        let bound = bounds::depths(roots, others.iter().map(|it| self.audience.capacity(it)));
+        let bound =
+            bounds::depths(roots, others.iter().map(|viewer| self.audience.capacity(viewer)));
         bound.mean * others.len() as f64 + cut_off.len() as f64
     }
 
     /// Returns the least possible number of interruptions per viewer-hour.
     fn least_interruptions(&self, roots: u32) -> f64 {
-        let (audience, viewers) = (&self.audience, self.audience.viewers_here);
+        let audience = &self.audience;
+        let viewers = self.audience.viewers_here;
         let mut hazards = Vec::new();
         // A new peer cannot serve others yet, however low its hazard is.
-        for (_, viewer) in audience.living(self.now).filter(|(_, it)| self.is_ready(it)) {
+        for (_, viewer) in audience.living(self.now).filter(|(_, viewer)| self.is_ready(viewer)) {
             let age = f64::from(self.now - viewer.joined_at) / 1000.0;
             let session = self.scenario.groups[viewer.group].session.as_ref();
             let hazard = session.map_or(0.0, |session| session.hazard(age));

@@ -147,7 +147,8 @@ mod tests {
             let (watch, watcher) = <SimRuntime as AsyncRuntime>::Watch::channel(());
             let (log, order) = mpsc::unbounded();
             for task in 0..50 {
-                let (mut watcher, log) = (watcher.clone(), log.clone());
+                let mut watcher = watcher.clone();
+                let log = log.clone();
                 drop(SimRuntime::spawn(async move {
                     watcher.changed().await.unwrap();
                     log.unbounded_send(task).unwrap();

@@ -45,8 +45,8 @@ fn a_segment_is_listed_when_it_is_available() {
 
 #[test]
 fn each_way_to_end_ends_with_the_last_segment() {
-    let (open, counted) =
-        (template(BY_NUMBER, ""), template(&format!(r#"{BY_NUMBER} endNumber="5""#), ""));
+    let open = template(BY_NUMBER, "");
+    let counted = template(&format!(r#"{BY_NUMBER} endNumber="5""#), "");
     let property = r#"<SupplementalProperty schemeIdUri="http://dashif.org/guidelines/last-segment-number" value="5"/>"#;
     for (head, inside, at_once) in [
         (r#"type="static" mediaPresentationDuration="PT9S""#.to_owned(), period("", &open), true),
@@ -142,7 +142,7 @@ proptest! {
         let attributes = r#"media="$Time$" duration="?" startNumber="?" endNumber="?" presentationTimeOffset="?""#;
         let inside = period(r#"start="PT?S" duration="P?Y""#, &template(attributes, timeline).replace("1000", "?"));
         let text = format!(r#"<MPD {} timeShiftBufferDepth="PT?S">{inside}</MPD>"#, if is_live { LIVE } else { "" });
-        let text = numbers.iter().fold(text, |text, it| text.replacen('?', it, 1));
+        let text = numbers.iter().fold(text, |text, number| text.replacen('?', number, 1));
         if let Ok(playlist) = Signer::new().read(&text, 1 << 40) {
             prop_assert!((1..=1_000).contains(&playlist.segments.len()));
         }

@@ -10,7 +10,8 @@ fn base(length: usize) -> String {
 fn an_mpd_that_grows_is_refused_with_the_cause() {
     let usual = template(BY_NUMBER, "");
     let one = period("", &usual);
-    let sounds: String = (0..60).map(|it| format!(r#"<Representation codecs="{it}"/>"#)).collect();
+    let sounds: String =
+        (0..60).map(|codec| format!(r#"<Representation codecs="{codec}"/>"#)).collect();
     let codecs = format!(
         r#"<Period>{usual}<AdaptationSet contentType="audio">{sounds}</AdaptationSet>
         <AdaptationSet contentType="video">{}</AdaptationSet></Period>"#,

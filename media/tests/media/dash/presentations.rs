@@ -27,7 +27,9 @@ fn presentation() -> impl Strategy<Value = Vec<Period>> {
         prop_oneof![1_999..2_002_u64, 300..6_000_u64],
     );
     vec((any::<(bool, bool)>(), vec(segment, 1..25)), 1..6).prop_map(|drawn| {
-        let (mut now, mut zero, mut breaks) = (100_000, 0, 0);
+        let mut now = 100_000;
+        let mut zero = 0;
+        let mut breaks = 0;
         let periods = drawn.into_iter().map(|((jumps, by_number), segments)| {
             let start = now;
             if jumps {
@@ -46,11 +48,13 @@ fn presentation() -> impl Strategy<Value = Vec<Period>> {
 impl Period {
     fn write(&self, now: u64, ahead: u64) -> Option<String> {
         let Self { start, time, breaks, .. } = self;
-        let is_listed = |it: &(u64, u64)| now < it.1 + DEPTH && it.1 <= now + ahead;
+        let is_listed = |segment: &(u64, u64)| now < segment.1 + DEPTH && segment.1 <= now + ahead;
         let first = self.segments.iter().position(is_listed)?;
-        let listed = self.segments.iter().filter(|it| is_listed(it));
+        let listed = self.segments.iter().filter(|segment| is_listed(segment));
         let entries: Vec<_> = listed
-            .map(|it| format!(r#"<S t="{}" d="{}"/>"#, it.0 - start + time, it.1 - it.0))
+            .map(|segment| {
+                format!(r#"<S t="{}" d="{}"/>"#, segment.0 - start + time, segment.1 - segment.0)
+            })
             .collect();
         let (name, number) = if self.by_number { ("Number", first) } else { ("Time", 1) };
         let attributes = format!(
@@ -85,16 +89,18 @@ proptest! {
     ) {
         let expected: Vec<_> = periods.iter().flat_map(Period::expected).collect();
         let head = LIVE.replace("PT2S", "PT10S") + r#" timeShiftBufferDepth="PT30S""#;
-        let (mut readers, mut seen, mut now) = (vec![Signer::new()], BTreeMap::new(), expected[0].2 + 3_000);
+        let mut readers = vec![Signer::new()];
+        let mut seen = BTreeMap::new();
+        let mut now = expected[0].2 + 3_000;
         for (step, (pause, ages)) in looks.iter().cycle().enumerate() {
             if step == joins {
                 readers.push(Signer { known: readers[0].known.clone(), ..Signer::new() });
             }
             for (reader, age) in readers.iter_mut().zip(ages) {
-                let inside: String = periods.iter().filter_map(|it| it.write(now - age, ahead)).collect();
+                let inside: String = periods.iter().filter_map(|period| period.write(now - age, ahead)).collect();
                 let playlist = reader.read(&mpd(&head, &inside), now)?;
                 for (segment, file) in playlist.segments.iter().zip(files(&playlist)) {
-                    prop_assert!(expected.iter().any(|it| it.0 == file && it.2 <= now), "{file} at {now}");
+                    prop_assert!(expected.iter().any(|segment| segment.0 == file && segment.2 <= now), "{file} at {now}");
                     let identity = (file.to_owned(), segment.discontinuity_sequence, segment.program_date_time_ms);
                     prop_assert_eq!(&*seen.entry(segment.sequence).or_insert(identity.clone()), &identity);
                 }
@@ -104,8 +110,8 @@ proptest! {
             }
             now += pause;
         }
-        let got: Vec<_> = seen.iter().map(|(sequence, it)| (*sequence, &it.0, it.1 + expected[0].1)).collect();
-        let wanted: Vec<_> = (got[0].0..).zip(&expected).map(|(sequence, it)| (sequence, &it.0, it.1)).collect();
+        let got: Vec<_> = seen.iter().map(|(sequence, segment)| (*sequence, &segment.0, segment.1 + expected[0].1)).collect();
+        let wanted: Vec<_> = (got[0].0..).zip(&expected).map(|(sequence, segment)| (sequence, &segment.0, segment.1)).collect();
         prop_assert_eq!(got, wanted);
     }
 }

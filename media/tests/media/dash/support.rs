@@ -56,7 +56,7 @@ pub(crate) fn answer(uri: &str, text: &str, ms: u64) -> Answer {
 
 /// Returns the files of a playlist.
 pub(crate) fn files(playlist: &MediaPlaylist) -> Vec<&str> {
-    playlist.segments.iter().map(|it| it.uri.rsplit('/').next().unwrap()).collect()
+    playlist.segments.iter().map(|segment| segment.uri.rsplit('/').next().unwrap()).collect()
 }
 
 pub(crate) struct Signer {
@@ -72,16 +72,16 @@ impl Signer {
     pub(crate) fn master(&mut self, ms: u64) -> Result<(MasterPlaylist, MasterHeader), MpdError> {
         let text = self.reader.playlist(ORIGIN, &self.known, 0, at(ms))?;
         let master = hls::parse_master(text.as_bytes(), ORIGIN).unwrap();
-        let tracks = (0..).zip(master.tracks.clone()).map(|(index, it)| Track {
+        let tracks = (0..).zip(master.tracks.clone()).map(|(index, variant)| Track {
             index: TrackIndex(index),
             name: format!("t{index}"),
-            uri: it.uri,
-            backup_uris: it.backup_uris,
-            bandwidth_bps: it.bandwidth_bps,
-            kind: it.kind,
-            group: it.group,
-            plays_with: it.plays_with,
-            default_rendition: it.default_rendition,
+            uri: variant.uri,
+            backup_uris: variant.backup_uris,
+            bandwidth_bps: variant.bandwidth_bps,
+            kind: variant.kind,
+            group: variant.group,
+            plays_with: variant.plays_with,
+            default_rendition: variant.default_rendition,
         });
         let header =
             MasterHeader { revision: 1, tracks: tracks.collect(), playlist: String::new() };
@@ -94,7 +94,7 @@ impl Signer {
         let uri = self.master(ms)?.0.tracks.remove(0).uri;
         let text = self.reader.playlist(&uri, &self.known, 1_000, at(ms))?;
         let playlist = hls::parse_media_playlist(text.as_bytes(), ORIGIN, &Variables::new())
-            .map_err(|it| MpdError::Syntax(it.to_string()))?;
+            .map_err(|error| MpdError::Syntax(error.to_string()))?;
         for segment in &playlist.segments {
             self.known.observe(&Statement::Object(segment.closing(TrackIndex(0), 0, None)));
         }

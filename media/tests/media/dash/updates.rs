@@ -40,7 +40,8 @@ fn the_origins_clock_counts() {
 
 #[test]
 fn a_session_is_used_until_it_ends() {
-    let (mut signer, asked) = (Signer::new(), RefCell::new(Vec::new()));
+    let mut signer = Signer::new();
+    let asked = RefCell::new(Vec::new());
     for step in 0..4 {
         let get = |uri: String, _| {
             asked.borrow_mut().push(uri.rsplit('/').next().unwrap().to_owned());

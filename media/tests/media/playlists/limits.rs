@@ -26,7 +26,8 @@ fn base(length: usize) -> String {
 
 #[test]
 fn a_playlist_that_grows_is_refused_with_the_cause() {
-    let (long, segments) = ("1".repeat(7_000), SEGMENT.repeat(5_000));
+    let long = "1".repeat(7_000);
+    let segments = SEGMENT.repeat(5_000);
     #[rustfmt::skip]
     let table = [
         (1, variable(50_000) + &"{$v}".repeat(25_000), "after the variables are replaced"),
@@ -70,7 +71,7 @@ fn a_day_with_three_drm_systems_and_a_long_token_is_parsed() {
     let hour = keys + "#EXT-X-MAP:URI=\"init.mp4\"\n" + &"#EXTINF:2,\n12345.m4s\n".repeat(1_800);
     let text = HEAD.to_owned() + &hour.repeat(24);
     let playlist = hls::parse_media_playlist(text.as_bytes(), &base(1_000), &Variables::new());
-    assert_eq!(playlist.map(|it| it.segments.len()), Ok(43_200));
+    assert_eq!(playlist.map(|playlist| playlist.segments.len()), Ok(43_200));
 }
 
 /// Searching the rest of the line for each `}` would take so long that the test runner gives up.
@@ -86,7 +87,7 @@ fn many_definitions_read_a_long_query_once() {
     let text = [HEAD, &"#EXT-X-DEFINE:QUERYPARAM=\"b\"\n".repeat(500_000), SEGMENT].concat();
     let base = format!("{BASE}{}", "&a".repeat(30_000));
     let playlist = hls::parse_media_playlist(text.as_bytes(), &base, &Variables::new());
-    assert_eq!(playlist.map(|it| it.segments.len()), Ok(1));
+    assert_eq!(playlist.map(|playlist| playlist.segments.len()), Ok(1));
 }
 
 #[test]
@@ -100,7 +101,7 @@ fn a_track_of_an_mpd_has_at_most_four_cdns() {
 fn there_is_at_most_one_report_for_each_track() {
     let text = [HEAD, SEGMENT, &"#EXT-X-RENDITION-REPORT:URI=a\n".repeat(1_000)].concat();
     let update = hls::parse_update(text.as_bytes(), BASE, &Variables::new(), None);
-    assert_eq!(update.map(|it| it.delivery.reports.len()), Ok(MAX_TRACKS));
+    assert_eq!(update.map(|update| update.delivery.reports.len()), Ok(MAX_TRACKS));
 }
 
 #[test]
@@ -109,7 +110,7 @@ fn delta_updates_do_not_add_up_beyond_the_limit() {
         let skip = format!("#EXT-X-SKIP:SKIPPED-SEGMENTS={skipped}\n");
         let text = [HEAD, if skipped > 0 { &skip } else { "" }, &SEGMENT.repeat(10_001)].concat();
         let update = hls::parse_update(text.as_bytes(), &base(3_000), &Variables::new(), known);
-        update.map(|it| it.playlist)
+        update.map(|update| update.playlist)
     };
     let second = update(10_000, update(0, None).ok()).expect("60 MB");
     assert!(matches!(update(20_000, Some(second)), Err(PlaylistError::Exceeds(_))));

@@ -168,7 +168,7 @@ fn an_invalid_line_leaves_the_other_tracks_as_they_are() {
 /// Returns the names of the tracks, and for each address in the playlist the track that it leads to.
 fn places(lines: &str) -> (Vec<String>, Vec<String>) {
     let master = hls::parse_master(format!("#EXTM3U\n{lines}").as_bytes(), BASE).expect("a master");
-    let names: Vec<String> = (0..master.tracks.len()).map(|it| format!("t{it}")).collect();
+    let names: Vec<String> = (0..master.tracks.len()).map(|index| format!("t{index}")).collect();
     let refs: Vec<&str> = names.iter().map(String::as_str).collect();
     let text = master.playlist(&refs);
     let found = text.match_indices("/index.m3u8");
@@ -192,7 +192,7 @@ fn the_pathways_of_content_steering_share_their_tracks() {
     let hosts = [("a.example", "A"), ("b.example", "B"), ("c.example", "C")];
     let text = hosts.map(|(host, own)| pathway(host, own)).concat();
     let (uris, places) = places(&format!("{steering}{text}"));
-    let expected = ["hi", "hi2", "lo", "en", "fr"].map(|it| format!("https://a.example/{it}"));
+    let expected = ["hi", "hi2", "lo", "en", "fr"].map(|name| format!("https://a.example/{name}"));
     assert_eq!(uris, expected);
     assert_eq!(places, ["t3", "t4", "t0", "t1", "t2"].repeat(3));
     // A group that all pathways share remains as it is.
@@ -236,7 +236,7 @@ fn a_backup_may_have_its_own_group_of_the_same_renditions() {
     }
     let text = format!("#EXTM3U\n{first}{backup}");
     let master = hls::parse_master(text.as_bytes(), BASE).expect("a master");
-    let backups: Vec<_> = master.tracks.iter().map(|it| it.backup_uris.clone()).collect();
+    let backups: Vec<_> = master.tracks.iter().map(|track| track.backup_uris.clone()).collect();
     assert_eq!(backups, [["https://b.example/v"], ["https://b.example/a"]]);
     assert_eq!(master.tracks[0].plays_with, ["one"]);
 }
@@ -256,13 +256,13 @@ fn a_track_has_the_addresses_of_all_its_cdns_and_so_have_its_objects() {
     );
     let master = hls::parse_master(text.as_bytes(), BASE).expect("a master");
     assert_eq!(master.tracks[1].backup_uris, ["https://b.example/lo/v.m3u8?t=2"]);
-    let tracks = master.tracks.iter().map(|it| Track {
+    let tracks = master.tracks.iter().map(|variant| Track {
         index: TrackIndex(0),
         name: String::new(),
-        uri: it.uri.clone(),
-        backup_uris: it.backup_uris.clone(),
+        uri: variant.uri.clone(),
+        backup_uris: variant.backup_uris.clone(),
         bandwidth_bps: 0,
-        kind: it.kind,
+        kind: variant.kind,
         group: String::new(),
         plays_with: Vec::new(),
         default_rendition: false,
@@ -276,7 +276,7 @@ fn a_track_has_the_addresses_of_all_its_cdns_and_so_have_its_objects() {
         ("a.example/xy/7.ts", &[]),
         ("ads.example/x/hi/7.ts", &[]),
     ] {
-        let expect: Vec<_> = expect.iter().map(|it| format!("https://{it}")).collect();
+        let expect: Vec<_> = expect.iter().map(|path| format!("https://{path}")).collect();
         assert_eq!(header.elsewhere(&format!("https://{uri}")), expect, "{uri}");
     }
 }

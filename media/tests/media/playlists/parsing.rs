@@ -83,7 +83,8 @@ fn with_lines(lines: &str) -> hls::MediaPlaylist {
 #[test]
 fn an_invalid_line_leaves_the_other_segments_as_they_are() {
     let long = format!("# {}\n#EXTINF:2,", "x".repeat(20_000));
-    let (whole, range) = (None, |offset| Some(ByteRange { offset, length: 10 }));
+    let whole = None;
+    let range = |offset| Some(ByteRange { offset, length: 10 });
     for (lines, seconds, byte_range) in [
         ("#EXTINF:-26.365,", 0, whole),
         ("#EXTINF:two,", 0, whole),
@@ -107,7 +108,7 @@ fn an_invalid_line_leaves_the_other_segments_as_they_are() {
         (&long, 2, whole),
     ] {
         let playlist = with_lines(lines);
-        let found = playlist.segments.iter().map(|it| (it.sequence, it.gap));
+        let found = playlist.segments.iter().map(|segment| (segment.sequence, segment.gap));
         let expected = [(7, false), (8, false), (9, false)];
         assert_eq!(found.collect::<Vec<_>>(), expected, "{lines:.40}");
         let segment = &playlist.segments[1];
@@ -130,11 +131,11 @@ fn a_segment_that_cannot_be_requested_is_a_gap() {
         (&format!("{init}{back}"), vec![8]),
     ] {
         let playlist = with_lines(lines);
-        let gaps_found = playlist.segments.iter().filter(|it| it.gap);
+        let gaps_found = playlist.segments.iter().filter(|segment| segment.gap);
         for segment in gaps_found.clone() {
             assert_eq!(segment.lines, ["#EXTINF:2,", "#EXT-X-GAP"]);
         }
-        let found: Vec<u64> = gaps_found.map(|it| it.sequence).collect();
+        let found: Vec<u64> = gaps_found.map(|segment| segment.sequence).collect();
         assert_eq!(found, gaps, "{lines}");
     }
 }
@@ -152,7 +153,7 @@ fn playlist_wide_tags_are_read_as_by_players() {
     ] {
         let playlist = media(&format!("\n \n#EXTM3U\n{head}{body}"));
         assert_eq!(playlist.target_duration.as_secs(), expected, "{head}");
-        let told = |line: &&String| line.strip_prefix(target).is_some_and(|it| it != ":x");
+        let told = |line: &&String| line.strip_prefix(target).is_some_and(|rest| rest != ":x");
         assert_eq!(playlist.lines.iter().filter(told).count(), 1, "{head}");
     }
     for (tags, numbers) in [

@@ -16,8 +16,9 @@ pub(crate) fn check_round_trip(text: &str) {
     let rewritten =
         hls::rewrite(text.as_bytes(), BASE, &Variables::new(), None, local).expect("a playlist");
     let mut expected = media(text);
-    for it in &mut expected.segments {
-        (it.uri, it.byte_range) = (format!("http://peer/Segment({})", it.sequence), None);
+    for segment in &mut expected.segments {
+        (segment.uri, segment.byte_range) =
+            (format!("http://peer/Segment({})", segment.sequence), None);
     }
     assert_eq!(media(&rewritten), expected, "{rewritten}");
 }

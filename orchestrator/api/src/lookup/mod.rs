@@ -117,21 +117,24 @@ impl StreamLookup {
         let source = without_secrets(source);
         let url = StreamUrl::parse(&source)
             .ok_or_else(|| Status::not_found("the source is not a URL"))?;
-        let (privacy, accounts) = (&self.on_demand.privacy, self.access.registry.accounts());
+        let privacy = &self.on_demand.privacy;
+        let accounts = self.access.registry.accounts();
         let channels = |are_public| {
-            privacy.at(&url, are_public).into_iter().filter_map(|it| it.channel.clone())
+            privacy.at(&url, are_public).into_iter().filter_map(|stream| stream.channel.clone())
         };
-        let owner = |id: &ChannelId| accounts.customer_of(id.as_str()).map(|it| &it.name);
+        let owner =
+            |id: &ChannelId| accounts.customer_of(id.as_str()).map(|customer| &customer.name);
         // One customer's private channel does not close another's public one.
         let private: Vec<_> = channels(false).map(|id| owner(&id)).collect();
         let public = channels(true).filter(|id| !private.contains(&owner(id)));
         let mut public = public.filter_map(|id| self.directory.find(id.as_str()).ok());
-        let channel =
-            match public.find(|it| without_secrets(&it.record.borrow().origin_uri) == source) {
-                Some(channel) => channel,
-                None if private.is_empty() => self.on_demand.channel(&source, address).await?,
-                None => return Err(AccessError::NotPublic.into()),
-            };
+        let channel = match public
+            .find(|channel| without_secrets(&channel.record.borrow().origin_uri) == source)
+        {
+            Some(channel) => channel,
+            None if private.is_empty() => self.on_demand.channel(&source, address).await?,
+            None => return Err(AccessError::NotPublic.into()),
+        };
         if channel.record.borrow().is_on_demand() {
             self.on_demand.expect_public(&source).await?;
         }

@@ -74,7 +74,7 @@ impl OnDemand {
         source: &str,
         asker: ClientAddress,
     ) -> Result<Arc<Channel>, Status> {
-        let name = self.config.patterns.iter().find_map(|it| it.name_in(source));
+        let name = self.config.patterns.iter().find_map(|pattern| pattern.name_in(source));
         let name = name.ok_or_else(|| {
             Status::not_found("no public channel has this stream, and no pattern in the node's [on_demand] fits it")
         })?;
@@ -84,7 +84,8 @@ impl OnDemand {
         found.map_err(|problem| {
             Status::not_found(format!("the node cannot read this stream: {problem}"))
         })?;
-        let (id, creations) = (id_of(name, source), self.creations.lock().await);
+        let id = id_of(name, source);
+        let creations = self.creations.lock().await;
         if let Ok(channel) = self.directory.find(id.as_str()) {
             return Ok(channel);
         }
@@ -143,8 +144,12 @@ impl OnDemand {
     /// Returns the channels on demand, except those that the operator has made private. These must stay,
     /// or the next guest would get a public one.
     fn all(&self) -> Vec<Arc<Channel>> {
-        let is_automatic = |it: &ChannelRecord| it.is_on_demand() && it.policy.public();
-        self.directory.all().into_iter().filter(|it| is_automatic(&it.record.borrow())).collect()
+        let is_automatic = |record: &ChannelRecord| record.is_on_demand() && record.policy.public();
+        self.directory
+            .all()
+            .into_iter()
+            .filter(|channel| is_automatic(&channel.record.borrow()))
+            .collect()
     }
 
     /// Deletes this node's channels on demand whose streams have become private. Never returns.
@@ -187,15 +192,15 @@ impl OnDemand {
         while !self.config.patterns.is_empty() {
             tokio::time::sleep(self.tidy_interval()).await;
             self.probes.0.retain_recent();
-            let is_idle = |it: &Arc<Channel>| {
-                it.actor().is_ok_and(|it| it.watch().borrow().audience.peers == 0)
+            let is_idle = |channel: &Arc<Channel>| {
+                channel.actor().is_ok_and(|actor| actor.watch().borrow().audience.peers == 0)
             };
             let since = |id: &ChannelId| idle_since.get(id).copied().unwrap_or_else(Instant::now);
             idle_since = self
                 .all()
                 .into_iter()
                 .filter(is_idle)
-                .map(|it| (it.id.clone(), since(&it.id)))
+                .map(|channel| (channel.id.clone(), since(&channel.id)))
                 .collect();
             for (id, _) in idle_since
                 .extract_if(.., |_, since| since.elapsed() >= self.config.idle)
@@ -209,7 +214,9 @@ impl OnDemand {
 
 /// Returns a channel's id. The hash tells names apart that differ only in what an id cannot contain.
 fn id_of(name: &str, source: &str) -> ChannelId {
-    let plain = name.to_ascii_lowercase().replace(|it: char| !it.is_ascii_alphanumeric(), "-");
+    let plain = name
+        .to_ascii_lowercase()
+        .replace(|character: char| !character.is_ascii_alphanumeric(), "-");
     let id = format!("auto-{plain:.40}-{:.12x}", Sha256::digest(source));
     id.parse().expect("invariant: it has at most 58 permitted characters")
 }

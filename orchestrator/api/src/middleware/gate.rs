@@ -41,14 +41,14 @@ pub(crate) async fn authorize_public(
     let address = request.extensions().get::<ClientAddress>();
     let address = address.and_then(|address| address.0);
     let method = request.uri().path().rsplit('/').next().unwrap_or_default();
-    let is_stream = ["Watch", "Stream", "Backup"].iter().any(|it| method.starts_with(it));
+    let is_stream = ["Watch", "Stream", "Backup"].iter().any(|prefix| method.starts_with(prefix));
     // Operators need these two most when the cluster has no majority.
     let needs_news = !["GetCluster", "WatchCluster"].contains(&method);
     if needs_news && let Err(refused) = access.expect_news().await {
         return refuse(refused, scope, address);
     }
     let caller = access.api(request.headers(), address);
-    let (caller, sha256) = match caller.and_then(|it| it.0.may(scope).map(|()| it)) {
+    let (caller, sha256) = match caller.and_then(|caller| caller.0.may(scope).map(|()| caller)) {
         Ok(caller) => caller,
         Err(refused) => return refuse(refused, scope, address),
     };

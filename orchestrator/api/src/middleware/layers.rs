@@ -160,8 +160,9 @@ struct Deadline(Instant);
 /// Adds the caller's deadline to a request. tonic has a timer of its own, and would answer CANCELLED.
 /// A layer of the server runs before that timer starts, while those of a router can run much later.
 pub(crate) fn note_deadline<B>(mut request: Request<B>) -> Request<B> {
-    let wanted = deadline(request.headers()).map(|it| it.saturating_sub(BEFORE_DEADLINE));
-    if let Some(at) = wanted.and_then(|it| Instant::now().checked_add(it)) {
+    let wanted =
+        deadline(request.headers()).map(|time_left| time_left.saturating_sub(BEFORE_DEADLINE));
+    if let Some(at) = wanted.and_then(|time_left| Instant::now().checked_add(time_left)) {
         request.extensions_mut().insert(Deadline(at));
     }
     request

@@ -23,9 +23,11 @@ impl DeferredRoutes {
     /// Returns the setter, and the routes with which the listener starts.
     pub(crate) fn new(waiting: &Waiting) -> (Self, Routes) {
         let promised = Arc::new(OnceLock::<Router>::new());
-        let (slot, waiting) = (Arc::clone(&promised), waiting.clone());
+        let slot = Arc::clone(&promised);
+        let waiting = waiting.clone();
         let router = Router::new().fallback(move |request: Request| {
-            let (routes, waiting) = (slot.get().cloned(), waiting.clone());
+            let routes = slot.get().cloned();
+            let waiting = waiting.clone();
             async move { answer(routes, request, &waiting).await }
         });
         (Self(promised), Routes::from(router))

@@ -57,7 +57,8 @@ impl Snapshot {
         for (name, (help, series)) in self.0 {
             let prefix = if name.starts_with("process_") { "" } else { "espalier_orchestrator_" };
             let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
-            let lines: String = series.iter().flat_map(|it| [prefix, name, it, "\n"]).collect();
+            let lines: String =
+                series.iter().flat_map(|sample| [prefix, name, sample, "\n"]).collect();
             write!(text, "# HELP {prefix}{name} {help}\n# TYPE {prefix}{name} {kind}\n{lines}")
                 .expect("invariant: a String takes every text");
         }
@@ -80,7 +81,7 @@ impl Snapshot {
         let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
         if let Some(Ok(kilobytes)) =
-            line.and_then(|it| it.split_whitespace().next()).map(str::parse::<u64>)
+            line.and_then(|line| line.split_whitespace().next()).map(str::parse::<u64>)
         {
             self.set(("process_resident_memory_bytes", "Memory of the node"), kilobytes * 1024);
         }
@@ -106,8 +107,9 @@ impl Snapshot {
     }
 
     pub(crate) fn cluster(&mut self, cluster: &ClusterHandle) {
-        let (me, groups) = (cluster.identity().node, cluster.statuses());
-        let leaderless = groups.iter().filter(|it| it.leader.is_none()).count();
+        let me = cluster.identity().node;
+        let groups = cluster.statuses();
+        let leaderless = groups.iter().filter(|group| group.leader.is_none()).count();
         self.set(("groups", "Raft groups"), groups.len());
         self.set(("led_groups", "Raft groups that this node leads"), cluster.leads());
         self.set(
@@ -126,10 +128,11 @@ impl Snapshot {
             let labels = format!("node=\"{node}\"");
             let reachable = ("node_reachable", "1 while this node reaches another one");
             self.set_of(reachable, &labels, u8::from(neighbour.reachable));
-            let led =
-                groups.iter().filter(|it| it.leader == Some(me) && it.members.contains_key(node));
-            let lags = led.map(|it| {
-                it.last_log_index.saturating_sub(it.matched.get(node).copied().unwrap_or(0))
+            let led = groups
+                .iter()
+                .filter(|group| group.leader == Some(me) && group.members.contains_key(node));
+            let lags = led.map(|group| {
+                group.last_log_index.saturating_sub(group.matched.get(node).copied().unwrap_or(0))
             });
             let lag = (
                 "replication_lag_entries",
@@ -146,14 +149,15 @@ impl Snapshot {
 
     /// Each node reports only the channels that it owns, so that no channel is counted twice.
     pub(crate) fn channels(&mut self, directory: &Directory) {
-        let (mut owned, mut dead) = (Vec::new(), Vec::new());
+        let mut owned = Vec::new();
+        let mut dead = Vec::new();
         for channel in directory.all() {
             let Ok(actor) = channel.actor() else { continue };
             let view = actor.watch();
             let view = view.borrow();
             let figures = ChannelFigures {
                 audience: view.audience,
-                possible_permille: view.possible_offload.as_ref().map(|it| it.permille),
+                possible_permille: view.possible_offload.as_ref().map(|possible| possible.permille),
                 exceeded_budgets: view.exceeded_budgets().len() as u64,
                 cells: channel.cells.table.borrow().cells.len() as u64,
                 is_origin_full: view.is_origin_full,
@@ -181,9 +185,9 @@ impl Snapshot {
 
     fn audiences(&mut self, mut owned: Vec<(String, ChannelFigures)>) {
         self.set(("channels", "Channels that this node owns"), owned.len());
-        let peers = owned.iter().map(|it| u64::from(it.1.audience.peers));
+        let peers = owned.iter().map(|cell| u64::from(cell.1.audience.peers));
         self.set(("owned_peers", "Peers in all channels that this node owns"), peers.sum::<u64>());
-        owned.sort_by_key(|it| Reverse(it.1.audience.peers));
+        owned.sort_by_key(|cell| Reverse(cell.1.audience.peers));
         for (channel, figures) in owned.iter().take(MAX_CHANNELS) {
             self.audience(&format!("channel=\"{channel}\""), *figures);
         }
@@ -191,7 +195,8 @@ impl Snapshot {
 
     fn audience(&mut self, labels: &str, figures: ChannelFigures) {
         let ChannelFigures { audience, possible_permille, exceeded_budgets, cells, .. } = figures;
-        let (from_cdn, from_peers) = (audience.bytes_from_cdn, audience.bytes_from_peers);
+        let from_cdn = audience.bytes_from_cdn;
+        let from_peers = audience.bytes_from_peers;
         for (name, help, value) in [
             ("peers", "Peers in a channel", audience.peers.into()),
             ("cells", "Cells into which a channel's audience is divided", cells),
@@ -244,7 +249,7 @@ impl Snapshot {
         self.set(("events_total", "Events in the cluster"), registry.event_numbers().1);
         let accounts = registry.accounts();
         let webhooks = accounts.stored.webhooks.iter();
-        let failing = webhooks.filter(|it| !registry.delivery(it).problem.is_empty());
+        let failing = webhooks.filter(|webhook| !registry.delivery(webhook).problem.is_empty());
         self.set(("failing_webhooks", "Webhooks whose last delivery failed"), failing.count());
     }
 }
@@ -274,7 +279,7 @@ mod tests {
             "espalier_orchestrator_possible_offload_ratio{channel=\"c-4000\"} 0.875",
             "# TYPE espalier_orchestrator_cdn_bytes_total counter",
         ] {
-            assert!(text.lines().any(|it| it == line), "{line}");
+            assert!(text.lines().any(|printed| printed == line), "{line}");
         }
         assert!(text.lines().count() < 2_700);
     }

@@ -88,7 +88,8 @@ pub(super) async fn start(
     drop(listening.known.set((Arc::clone(&directory), place.clone())));
     wait_for_owners(&cluster, &directory, own_groups).await?;
     listening.waiting.set("");
-    let (registry, client) = (Arc::clone(directory.registry()), directory.origins().clone());
+    let registry = Arc::clone(directory.registry());
+    let client = directory.origins().clone();
     let delivering = deliver_all(place.clone(), registry, client);
     tokio::spawn(stopping.clone().run_until_cancelled_owned(delivering));
 
@@ -176,7 +177,8 @@ impl Listening {
             .transpose()
             .map_err(refused)?;
 
-        let (readiness, waiting) = (Readiness::new(), Waiting::default());
+        let readiness = Readiness::new();
+        let waiting = Waiting::default();
         let certificates = public_certificates(config, stopping)?;
         let (public, early) = DeferredRoutes::new(&waiting);
         let untrusted = untrusted_connections(config);
@@ -410,6 +412,9 @@ fn own_api_tokens(config: &NodeConfig, key: &ClusterKey) -> Vec<ApiToken> {
         expires: None,
     };
     let first = token("admin", key.admin_token_sha256, TokenOrigin::First);
-    let of_file = config.api_tokens.iter().map(|it| token(&it.name, it.sha256, TokenOrigin::File));
+    let of_file = config
+        .api_tokens
+        .iter()
+        .map(|configured| token(&configured.name, configured.sha256, TokenOrigin::File));
     std::iter::once(first).chain(of_file).collect()
 }

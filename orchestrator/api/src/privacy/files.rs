@@ -55,7 +55,8 @@ impl Files {
 
     /// Adds what the stream's playlists list now, and forgets what they have not listed for long.
     pub(super) fn renewed(&self, url: &StreamUrl, playlists: &[ListedFiles]) -> Self {
-        let (at, mut names) = (Instant::now(), self.0.clone());
+        let at = Instant::now();
+        let mut names = self.0.clone();
         names.retain(|_, listed| at - listed.at < KEPT);
         names.append(&mut Self::of(url).0);
         for ListedFiles { playlist, files } in playlists {
@@ -77,7 +78,7 @@ impl Files {
         let (before, number, extension) = split_number(url.as_str());
         let mut names =
             (0..number.len()).map(|kept| format!("{before}{}@{extension}", &number[..kept]));
-        self.0.contains_key(url.as_str()) || names.any(|it| self.0.contains_key(&it))
+        self.0.contains_key(url.as_str()) || names.any(|candidate| self.0.contains_key(&candidate))
     }
 
     /// Returns whether it has this file with any other number in its name too.
@@ -118,7 +119,8 @@ mod tests {
             Some("key") => None,
             _ => Some(Resource::Segment(0)),
         };
-        let files = names.iter().map(|it| (kind(it), format!("http://tv/hls/{it}"))).collect();
+        let files =
+            names.iter().map(|name| (kind(name), format!("http://tv/hls/{name}"))).collect();
         let listed = ListedFiles { playlist: format!("http://tv/hls/{playlist}"), files };
         Files::of(&url(playlist)).renewed(&url(playlist), &[listed])
     }

@@ -56,7 +56,8 @@ impl Listings {
 
     /// Returns the files of a stream, from a read that is at most this old.
     pub(super) async fn files(&self, stream: &Arc<Stream>, max_age: Duration) -> Arc<Files> {
-        let (asked, listing) = (Instant::now(), self.entry(stream));
+        let asked = Instant::now();
+        let listing = self.entry(stream);
         if let Some(files) = listing.read_since(asked, max_age) {
             return files;
         }
@@ -65,11 +66,12 @@ impl Listings {
             return files;
         }
         sleep_until(*next).await;
-        let (begun, client) = (Instant::now(), listing.client.for_origin(&stream.origin));
+        let begun = Instant::now();
+        let client = listing.client.for_origin(&stream.origin);
         *next = begun + LEAST_PAUSE;
         let read = timeout(TIMEOUT, Box::pin(client.files(&stream.origin.uri))).await;
-        let (playlists, mut files) =
-            (read.unwrap_or_default(), Arc::clone(&lock(&listing.last).files));
+        let playlists = read.unwrap_or_default();
+        let mut files = Arc::clone(&lock(&listing.last).files);
         let has_failed = playlists.is_empty();
         if !has_failed {
             files = Arc::new(files.renewed(&stream.url, &playlists));
@@ -86,7 +88,7 @@ impl Listings {
         {
             known.retain(|_, listing| {
                 let last = lock(&listing.last);
-                last.files.are_known() && last.begun.is_some_and(|it| it.elapsed() < IDLE)
+                last.files.are_known() && last.begun.is_some_and(|begun| begun.elapsed() < IDLE)
             });
         }
         let listing = known.entry(stream.url.clone()).or_insert_with(|| {
@@ -104,9 +106,9 @@ impl Listings {
     /// Returns the URLs of streams that were read, up to `count` on each side of a URL.
     pub(super) fn near(&self, url: &StreamUrl, count: usize) -> Vec<String> {
         let known = lock(&self.known);
-        let exists = |(_, it): &(_, &Arc<Listing>)| lock(&it.last).files.are_known();
+        let exists = |(_, listing): &(_, &Arc<Listing>)| lock(&listing.last).files.are_known();
         let before = known.range(..url).rev().filter(exists).take(count);
         let near = before.chain(known.range(url..).filter(exists).take(count));
-        near.map(|(_, it)| it.stream.origin.uri.clone()).collect()
+        near.map(|(_, listing)| listing.stream.origin.uri.clone()).collect()
     }
 }

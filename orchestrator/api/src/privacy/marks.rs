@@ -52,7 +52,8 @@ impl Marks {
     fn create(&self, name: &str) -> io::Result<()> {
         let path = self.folder.join(name.trim_start_matches('/'));
         // The web server has another user, and the node's umask keeps other users out.
-        let mut folders: Vec<_> = path.ancestors().skip(1).take_while(|it| !it.exists()).collect();
+        let mut folders: Vec<_> =
+            path.ancestors().skip(1).take_while(|folder| !folder.exists()).collect();
         while let Some(folder) = folders.pop() {
             fs::create_dir(folder)?;
             fs::set_permissions(folder, Permissions::from_mode(0o755))?;

@@ -52,20 +52,20 @@ impl Privacy {
     pub async fn is_private(&self, uri: &str) -> bool {
         let Some(url) = StreamUrl::parse(uri) else { return false };
         let private = self.near(&url, false, |_| true);
-        private.iter().any(|it| it.url == url)
-            || self.files(&private, MAX_AGE).await.iter().any(|it| it.has(&url))
+        private.iter().any(|stream| stream.url == url)
+            || self.files(&private, MAX_AGE).await.iter().any(|files| files.has(&url))
     }
 
     /// Returns whether the stream at a URL has anything in common with a private one.
     pub(crate) async fn touches_private(&self, uri: &str) -> bool {
         let Some(stream) = Stream::open(uri) else { return false };
         let private = self.near(&stream.url, false, |_| true);
-        if private.is_empty() || private.iter().any(|it| it.url == stream.url) {
+        if private.is_empty() || private.iter().any(|other| other.url == stream.url) {
             return !private.is_empty();
         }
         let (own, private) =
             tokio::join!(self.listings.files(&stream, MAX_AGE), self.files(&private, MAX_AGE));
-        private.iter().any(|it| own.overlap(it))
+        private.iter().any(|files| own.overlap(files))
     }
 
     fn near(
@@ -76,12 +76,13 @@ impl Privacy {
     ) -> Vec<Arc<Stream>> {
         let streams = self.directory.streams.borrow();
         let sides = streams.around(url, are_public).into_iter();
-        let sorted = sides.flat_map(|side| side.filter(|it| is_wanted(it)).take(NEIGHBOURS));
-        let named = url.namesakes().flat_map(|it| streams.at(&it, are_public));
-        sorted.cloned().chain(named.filter(|it| is_wanted(it)).take(NEIGHBOURS)).collect()
+        let sorted =
+            sides.flat_map(|side| side.filter(|stream| is_wanted(stream)).take(NEIGHBOURS));
+        let named = url.namesakes().flat_map(|namesake| streams.at(&namesake, are_public));
+        sorted.cloned().chain(named.filter(|stream| is_wanted(stream)).take(NEIGHBOURS)).collect()
     }
 
     async fn files(&self, streams: &[Arc<Stream>], max_age: Duration) -> Vec<Arc<Files>> {
-        join_all(streams.iter().map(|it| self.listings.files(it, max_age))).await
+        join_all(streams.iter().map(|stream| self.listings.files(stream, max_age))).await
     }
 }

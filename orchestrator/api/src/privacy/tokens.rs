@@ -53,7 +53,8 @@ pub(crate) fn token_cookie(
     channel: &ChannelId,
     token: &str,
 ) -> Option<HeaderValue> {
-    let (name, sealed) = (cookie_name(channel), seal(key, token));
+    let name = cookie_name(channel);
+    let sealed = seal(key, token);
     format!("{name}={token}~{sealed}; {COOKIE_ATTRIBUTES}").parse().ok()
 }
 
@@ -77,21 +78,24 @@ pub fn admit(
         }
         channel.record.borrow().admit(&claims, None)
     };
-    let (key, name) = (&access.key, cookie_name(&channel.id));
-    let cookies = headers.get_all(COOKIE).iter().filter_map(|it| it.to_str().ok());
+    let key = &access.key;
+    let name = cookie_name(&channel.id);
+    let cookies = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
     let mut cookies =
-        cookies.flat_map(|it| it.split(';')).filter_map(|it| it.trim().split_once('='));
-    let cookie = cookies.find(|it| it.0 == name).and_then(|it| it.1.split_once('~'));
+        cookies.flat_map(|header| header.split(';')).filter_map(|pair| pair.trim().split_once('='));
+    let cookie = cookies.find(|pair| pair.0 == name).and_then(|pair| pair.1.split_once('~'));
     let mut admitted = Err(AccessError::Missing);
     if let Some((token, sealed)) = cookie {
         admitted = check(token, is_seal(key, token, sealed.as_bytes())).map(|()| None);
     }
     if let (Err(_), Ok(token)) = (&admitted, bearer(headers)) {
-        let peer = headers.get("x-peer-id").and_then(|it| it.to_str().ok()?.parse().ok());
-        let is_watching = peer.is_some_and(|it| !channel.cells_with(it).is_empty());
+        let peer = headers.get("x-peer-id").and_then(|value| value.to_str().ok()?.parse().ok());
+        let is_watching = peer.is_some_and(|peer| !channel.cells_with(peer).is_empty());
         admitted = check(token, is_watching).map(|()| None);
     }
-    if let (Err(_), Some((_, token))) = (&admitted, url.query_pairs().find(|it| it.0 == "token")) {
+    if let (Err(_), Some((_, token))) =
+        (&admitted, url.query_pairs().find(|pair| pair.0 == "token"))
+    {
         admitted = check(&token, false).map(|()| token_cookie(key, &channel.id, &token));
     }
     admitted

@@ -84,18 +84,19 @@ impl WebServerCheck {
     /// Returns the URL of a request, unless servers could disagree about which file it means.
     fn requested(&self, headers: &HeaderMap) -> Option<(Url, StreamUrl)> {
         let uri = headers.get("x-forwarded-uri")?.to_str().ok()?;
-        let (url, path) = (self.config.url.join(uri).ok()?, uri.split('?').next()?);
+        let url = self.config.url.join(uri).ok()?;
+        let path = uri.split('?').next()?;
         let hidden = ["//", ";", "%2e", "%2f", "%5c", "%25", "%00"];
         let is_plain =
-            url.path() == path && !hidden.iter().any(|it| path.to_lowercase().contains(it));
+            url.path() == path && !hidden.iter().any(|escape| path.to_lowercase().contains(escape));
         StreamUrl::parse(url.as_str()).filter(|_| is_plain).map(|file| (url, file))
     }
 
     /// Returns the channels' streams near a file. Customers have no say about the operator's web server.
     fn near(&self, file: &StreamUrl, are_public: bool) -> Vec<Arc<Stream>> {
         let accounts = self.access.registry.accounts();
-        self.privacy.near(file, are_public, |it| {
-            it.channel.as_ref().is_some_and(|id| accounts.customer_of(id.as_str()).is_none())
+        self.privacy.near(file, are_public, |stream| {
+            stream.channel.as_ref().is_some_and(|id| accounts.customer_of(id.as_str()).is_none())
         })
     }
 
@@ -104,27 +105,32 @@ impl WebServerCheck {
         let own = &url[..url::Position::AfterPath];
         let mut uris = self.privacy.listings.near(file, NEIGHBOURS);
         uris.push(own.to_owned());
-        uris.retain(|uri| self.patterns.iter().any(|it| it.name_in(uri).is_some()));
-        uris.extend(self.patterns.iter().flat_map(|it| it.streams_above(own).take(MAX_DEPTH)));
+        uris.retain(|uri| self.patterns.iter().any(|pattern| pattern.name_in(uri).is_some()));
+        uris.extend(
+            self.patterns.iter().flat_map(|pattern| pattern.streams_above(own).take(MAX_DEPTH)),
+        );
         uris.extend(self.config.public.iter().cloned());
         let mut streams = self.near(file, true);
         streams.extend(uris.iter().filter_map(|uri| Stream::open(uri)));
-        streams
-            .retain(|stream| self.near(&stream.url, false).iter().all(|it| it.url != stream.url));
+        streams.retain(|stream| {
+            self.near(&stream.url, false).iter().all(|private| private.url != stream.url)
+        });
         streams
     }
 
     async fn readers(&self, url: &Url, file: &StreamUrl, max_age: Duration) -> Option<Readers> {
-        let (mut private, public) = (self.near(file, false), self.public_near(url, file));
+        let mut private = self.near(file, false);
+        let public = self.public_near(url, file);
         let path = url.path();
         if self.config.whole_folders {
             let has_file = |stream: &Arc<Stream>| stream.url.folder() == file.folder();
             private.retain(has_file);
             let mark = format!("{}/@", path.rsplit_once('/')?.0);
             return match private.is_empty() {
-                true => {
-                    public.into_iter().find(has_file).map(|it| Readers::Everybody(it, Some(mark)))
-                }
+                true => public
+                    .into_iter()
+                    .find(has_file)
+                    .map(|stream| Readers::Everybody(stream, Some(mark))),
                 false => Some(Readers::Viewers(private)),
             };
         }
@@ -133,29 +139,30 @@ impl WebServerCheck {
             self.privacy.files(&public, max_age)
         );
         let mut files = of_private.iter();
-        private.retain(|_| files.next().is_some_and(|it| it.has(file)));
+        private.retain(|_| files.next().is_some_and(|listed| listed.has(file)));
         if !private.is_empty() {
             return Some(Readers::Viewers(private));
         }
         // A rendition of a private stream may fit a pattern, and must not open its segments.
-        let is_open = |stream: &Stream| !of_private.iter().any(|it| it.has(&stream.url));
+        let is_open = |stream: &Stream| !of_private.iter().any(|files| files.has(&stream.url));
         let found = public
             .iter()
             .zip(&of_public)
             .find(|(stream, files)| files.has(file) && is_open(stream));
         let (files, (before, _, extension)) = (found?.1, split_number(path));
         let is_series =
-            files.has_all_like(file) && !of_private.iter().any(|it| it.has_any_like(file));
+            files.has_all_like(file) && !of_private.iter().any(|files| files.has_any_like(file));
         let mark = if is_series { format!("{before}@{extension}") } else { path.to_owned() };
         Some(Readers::Everybody(Arc::clone(found?.0), files.are_known().then_some(mark)))
     }
 
     /// Counts a player other than the node's own page, which reports itself.
     fn count_viewer(&self, channel: Option<&ChannelId>, url: &Url, headers: &HeaderMap) {
-        let header = |name| headers.get(name).and_then(|it| it.to_str().ok()).unwrap_or_default();
+        let header =
+            |name| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let is_playlist = matches!(split_number(url.path()).2, ".m3u8" | ".mpd");
         let channel = channel.filter(|_| is_playlist && header("sec-fetch-site") != "same-origin");
-        if let Some(Ok(channel)) = channel.map(|it| self.privacy.directory.find(it.as_str())) {
+        if let Some(Ok(channel)) = channel.map(|id| self.privacy.directory.find(id.as_str())) {
             let client =
                 self.locator.client(Some(self.config.listen.ip()), &[header("x-forwarded-for")]);
             let viewer = (client, header("user-agent"), header("x-peer-id"));
@@ -169,12 +176,12 @@ impl WebServerCheck {
 
     fn admit(&self, streams: &[Arc<Stream>], url: &Url, headers: &HeaderMap) -> Response {
         let mut problem = AccessError::Missing;
-        for id in streams.iter().filter_map(|it| it.channel.as_ref()) {
+        for id in streams.iter().filter_map(|stream| stream.channel.as_ref()) {
             let Ok(channel) = self.privacy.directory.find(id.as_str()) else { continue };
             match tokens::admit(&self.access, &channel, None, url, headers) {
                 Ok(cookie) => {
                     self.count_viewer(Some(id), url, headers);
-                    return (cookie.map(|it| [(SET_COOKIE, it)]), ()).into_response();
+                    return (cookie.map(|cookie| [(SET_COOKIE, cookie)]), ()).into_response();
                 }
                 Err(error) => problem = error,
             }

@@ -67,9 +67,9 @@ impl AccessService for AccessApi {
         };
         accounts::check_new(known.tokens.all(), &token, &caller, MAX_TOKENS)?;
         // Expired tokens make room.
-        let is_over = |it: &&ApiToken| it.has_expired() && it.key() != token.key();
+        let is_over = |made: &&ApiToken| made.has_expired() && made.key() != token.key();
         let expired = known.stored.made.iter().filter(is_over);
-        let drops = expired.map(|it| MetaOp::DropSecret { name: it.key() }).collect();
+        let drops = expired.map(|expired| MetaOp::DropSecret { name: expired.key() }).collect();
         let event = caller.event_about("api_token.created", "made API token", &token);
         self.registry().put_account(&token, drops, event).await?;
         Ok(Response::new(v1::CreateApiTokenResponse {
@@ -90,7 +90,8 @@ impl AccessService for AccessApi {
     }
 
     async fn revoke_api_token(&self, request: Request<v1::RevokeApiTokenRequest>) -> Answer<()> {
-        let (caller, wanted) = (Caller::of(&request)?, request.get_ref());
+        let caller = Caller::of(&request)?;
+        let wanted = request.get_ref();
         let registry = self.registry();
         let known = registry.current_accounts().await?;
         let owner = accounts::customer(&known, caller, &wanted.customer)?;
@@ -195,7 +196,9 @@ fn check(
         if pattern.is_empty() || pattern.len() > 63 || !pattern.bytes().all(allowed) {
             let problem = "is neither a channel id nor a pattern such as sport-*";
             faults.add(format!("channels[{row}]"), problem);
-        } else if let Some(customer) = customer.filter(|it| !pattern.starts_with(&it.prefix)) {
+        } else if let Some(customer) =
+            customer.filter(|customer| !pattern.starts_with(&customer.prefix))
+        {
             let problem =
                 format!("does not begin with the customer's prefix `{}`", customer.prefix);
             faults.add(format!("channels[{row}]"), problem);
@@ -208,7 +211,9 @@ fn check(
     let name = faults.result(name).map_err(espalier_orchestrator_node::status::invalid)?;
     let grant = Grant {
         can,
-        channels: Some(request.channels).filter(|it| !it.is_empty()).unwrap_or(most.channels),
+        channels: Some(request.channels)
+            .filter(|channels| !channels.is_empty())
+            .unwrap_or(most.channels),
         customer: most.customer,
     };
     Ok((name.to_string(), grant, ttl.and_then(Result::ok)))

@@ -30,7 +30,7 @@ pub(super) fn customer<'a>(
     };
     let found = accounts
         .customer(name)
-        .filter(|it| own == Some(name) || it.grant().is_visible_to(&caller.grant));
+        .filter(|customer| own == Some(name) || customer.grant().is_visible_to(&caller.grant));
     let absent = || AccountError::NotFound(Customer::KIND, short(name));
     found.map(Some).ok_or_else(absent)
 }
@@ -56,8 +56,9 @@ pub(super) fn visible<'a, T: Granted>(
     caller: &Caller,
 ) -> Vec<&'a T> {
     let all = all.into_iter();
-    let mut seen: Vec<&T> = all.filter(|it| it.grant().is_visible_to(&caller.grant)).collect();
-    seen.sort_by_key(|it| (it.owner(), it.name()));
+    let mut seen: Vec<&T> =
+        all.filter(|account| account.grant().is_visible_to(&caller.grant)).collect();
+    seen.sort_by_key(|account| (account.owner(), account.name()));
     seen
 }
 
@@ -71,8 +72,9 @@ pub(super) fn check_new<'a, T: Granted + 'a>(
     if !new.grant().is_within(&caller.grant) {
         return Err(AccountError::ExceedsCaller(T::KIND));
     }
-    let of_owner: Vec<&T> = others.into_iter().filter(|it| it.owner() == new.owner()).collect();
-    match of_owner.iter().find(|it| it.name() == new.name()) {
+    let of_owner: Vec<&T> =
+        others.into_iter().filter(|account| account.owner() == new.owner()).collect();
+    match of_owner.iter().find(|account| account.name() == new.name()) {
         Some(known) if known.grant().is_visible_to(&caller.grant) => {
             Err(AccountError::Exists(T::KIND, new.name().to_owned()))
         }
@@ -93,7 +95,7 @@ pub(super) fn find<'a, T: Granted>(
     let owner = owner.map(|customer| customer.name.as_str());
     let found = all
         .into_iter()
-        .find(|it| it.owner() == owner && it.name() == name)
+        .find(|account| account.owner() == owner && account.name() == name)
         .ok_or_else(|| AccountError::NotFound(T::KIND, short(name)))?;
     match found.grant().is_within(&caller.grant) {
         true => Ok(found),

@@ -128,7 +128,7 @@ impl ChannelUpdate {
         let headers = self.origin_headers.map(|mut headers| {
             let mut kept = false;
             for header in headers.iter_mut().filter(|header| header.value.is_empty()) {
-                let known = |it: &&HeaderRecord| it.name.eq_ignore_ascii_case(&header.name);
+                let known = |known: &&HeaderRecord| known.name.eq_ignore_ascii_case(&header.name);
                 if let Some(known) = record.origin_headers.iter().find(known) {
                     header.value.clone_from(&known.value);
                     kept = true;
@@ -261,7 +261,7 @@ mod tests {
     fn headers_are_replaced_kept_or_removed() {
         let headers = |given: &[(&str, &str)], paths: &[&str]| {
             let record = update(&channel("", given), paths)?;
-            let values = record.origin_headers.into_iter().map(|it| it.value);
+            let values = record.origin_headers.into_iter().map(|header| header.value);
             Ok::<_, ChannelError>(values.collect::<Vec<_>>())
         };
         let named = ["origin_headers"];

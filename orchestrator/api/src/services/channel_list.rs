@@ -49,7 +49,8 @@ pub(super) async fn page(
         }
     };
     let (here, mut elsewhere) = join(here, others).await;
-    let (mut channels, mut bytes) = (Vec::new(), 0);
+    let mut channels = Vec::new();
+    let mut bytes = 0;
     for own in here {
         let of_owner = own.audience.is_none().then(|| elsewhere.remove(&own.name));
         let channel = of_owner.flatten().unwrap_or(own);

@@ -110,7 +110,8 @@ impl ChannelService for Opaque<ChannelApi> {
         &self,
         request: Request<v1::ListChannelsRequest>,
     ) -> Result<Response<v1::ListChannelsResponse>, Status> {
-        let (caller, wanted) = (Caller::of(&request)?, request.get_ref());
+        let caller = Caller::of(&request)?;
+        let wanted = request.get_ref();
         let page = channel_list::page(&self.directory, caller, wanted, is_forwarded(&request));
         page.await.map(Response::new)
     }
@@ -121,20 +122,22 @@ impl ChannelService for Opaque<ChannelApi> {
         &self,
         request: Request<v1::ListChannelsRequest>,
     ) -> Result<Response<Self::StreamChannelsStream>, Status> {
-        let (directory, caller) = (Arc::clone(&self.directory), Caller::of(&request)?.clone());
+        let directory = Arc::clone(&self.directory);
+        let caller = Caller::of(&request)?.clone();
         let mut first = request.into_inner();
         if first.page_size == 0 {
             first.page_size = i32::MAX;
         }
         let pages = futures::stream::try_unfold(Some(first), move |wanted| {
-            let (directory, caller) = (Arc::clone(&directory), caller.clone());
+            let directory = Arc::clone(&directory);
+            let caller = caller.clone();
             async move {
                 let Some(mut wanted) = wanted else {
                     return Ok(None);
                 };
                 let page = channel_list::page(&directory, &caller, &wanted, false).await?;
                 wanted.page_token.clone_from(&page.next_page_token);
-                Ok(Some((page, Some(wanted).filter(|it| !it.page_token.is_empty()))))
+                Ok(Some((page, Some(wanted).filter(|request| !request.page_token.is_empty()))))
             }
         });
         Ok(Response::new(Box::pin(pages)))

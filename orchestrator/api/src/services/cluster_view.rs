@@ -25,10 +25,10 @@ impl ClusterView {
         let cluster = self.state.cluster();
         let nodes = self.state.nodes().iter();
         v1::Cluster {
-            id: cluster.map(|it| it.id.clone()).unwrap_or_default(),
-            version: cluster.map(|it| it.version).unwrap_or_default(),
+            id: cluster.map(|cluster| cluster.id.clone()).unwrap_or_default(),
+            version: cluster.map(|cluster| cluster.version).unwrap_or_default(),
             nodes: nodes.map(|(node, record)| self.of(node.0, record)).collect(),
-            shards: self.statuses.iter().map(|it| self.shard(it)).collect(),
+            shards: self.statuses.iter().map(|status| self.shard(status)).collect(),
             answered_by: node_name(self.cluster.identity().node),
             script_integrity: crate::pages::script_integrity().to_owned(),
         }
@@ -58,9 +58,10 @@ impl ClusterView {
             Some(_) | None => (status.release, status.format),
         };
         let is_current = |link: &v1::LinkProblem| {
-            reachable && ![node, link.node].into_iter().any(|it| self.cluster.has_just_reached(it))
+            reachable
+                && ![node, link.node].into_iter().any(|end| self.cluster.has_just_reached(end))
         };
-        let led = self.statuses.iter().filter(|it| it.leader == Some(node));
+        let led = self.statuses.iter().filter(|status| status.leader == Some(node));
         v1::ClusterNode {
             name: node_name(node),
             cluster_address: first(&record.addresses.cluster),
@@ -85,15 +86,14 @@ impl ClusterView {
     }
 
     pub(super) fn shard(&self, status: &GroupStatus) -> v1::Shard {
-        let names =
-            |nodes: &mut dyn Iterator<Item = &RaftNodeId>| nodes.map(|it| node_name(*it)).collect();
-        let learners = status.members.keys().filter(|it| !status.voters.contains(it));
+        let names = |nodes: &mut dyn Iterator<Item = &RaftNodeId>| {
+            nodes.map(|node| node_name(*node)).collect()
+        };
+        let learners = status.members.keys().filter(|member| !status.voters.contains(member));
         // This node's replica of the shard may be behind the directory.
-        let channels = self
-            .state
-            .channels()
-            .values()
-            .filter(|it| it.shard.0 == status.group.0 && it.phase == ChannelPhase::Active);
+        let channels = self.state.channels().values().filter(|channel| {
+            channel.shard.0 == status.group.0 && channel.phase == ChannelPhase::Active
+        });
         v1::Shard {
             name: shard_name(status.group.0),
             leader: status.leader.map(node_name).unwrap_or_default(),

@@ -56,7 +56,7 @@ fn known<'a>(accounts: &'a Accounts, caller: &Caller, name: &str) -> Result<&'a 
 
 /// Returns the names under which a customer's records of one kind are stored.
 fn keys_of<'a, T: Account>(all: &'a [T], customer: &'a str) -> impl Iterator<Item = String> + 'a {
-    let own = all.iter().filter(move |it| it.owner() == Some(customer));
+    let own = all.iter().filter(move |account| account.owner() == Some(customer));
     own.map(Account::key)
 }
 
@@ -80,8 +80,9 @@ impl AccessApi {
         if accounts.customer(&name).is_some() {
             return Err(AccountError::Exists(Customer::KIND, name).into());
         }
-        let overlaps =
-            |it: &&Customer| it.prefix.starts_with(&prefix) || prefix.starts_with(&it.prefix);
+        let overlaps = |customer: &&Customer| {
+            customer.prefix.starts_with(&prefix) || prefix.starts_with(&customer.prefix)
+        };
         if let Some(other) = customers.iter().find(overlaps) {
             return Err(AccountError::Prefix(other.name.clone(), other.prefix.clone()).into());
         }
@@ -134,12 +135,12 @@ impl AccessApi {
             return Err(AccountError::HasChannels(customer.name.clone(), channels).into());
         }
         let stored = &accounts.stored;
-        let webhooks = stored.webhooks.iter().filter(|it| it.owner() == Some(name));
+        let webhooks = stored.webhooks.iter().filter(|webhook| webhook.owner() == Some(name));
         let keys = std::iter::once(customer.key())
             .chain(keys_of(&stored.made, name))
             .chain(keys_of(&stored.issuers, name))
             .chain(keys_of(&stored.sites, name))
-            .chain(webhooks.flat_map(|it| [it.key(), delivery_key(it)]))
+            .chain(webhooks.flat_map(|webhook| [webhook.key(), delivery_key(webhook)]))
             .collect();
         let event = caller.event("customer.deleted", &format!("deleted customer {name}"));
         Ok(self.registry().drop_accounts(keys, event.of_customer(Some(name))).await?)
@@ -148,11 +149,11 @@ impl AccessApi {
     pub(super) async fn customers(&self, caller: &Caller) -> Result<Vec<v1::Customer>, Status> {
         let accounts = self.registry().current_accounts().await?;
         let all = accounts.stored.customers.iter();
-        let is_visible = |it: &&Customer| {
-            caller.grant.customer.as_ref() == Some(&it.name)
-                || it.grant().is_visible_to(&caller.grant)
+        let is_visible = |customer: &&Customer| {
+            caller.grant.customer.as_ref() == Some(&customer.name)
+                || customer.grant().is_visible_to(&caller.grant)
         };
-        Ok(all.filter(is_visible).map(|it| self.describe_customer(it)).collect())
+        Ok(all.filter(is_visible).map(|customer| self.describe_customer(customer)).collect())
     }
 
     fn describe_customer(&self, customer: &Customer) -> v1::Customer {

@@ -59,8 +59,10 @@ impl EventService for Opaque<EventApi> {
             Some(after) if after > newest => return Err(events_gone(dropped, newest)),
             Some(after) => after,
         };
-        let created =
-            grant.customer.as_ref().and_then(|it| self.registry.creation_of(it, position));
+        let created = grant
+            .customer
+            .as_ref()
+            .and_then(|customer| self.registry.creation_of(customer, position));
         let position = created.map_or(position, |event| event.number - 1);
         let watch = EventWatch {
             registry: Arc::clone(&self.registry),
@@ -111,7 +113,8 @@ impl EventService for Opaque<EventApi> {
     ) -> Result<Response<v1::ListWebhooksResponse>, Status> {
         let accounts = self.registry.current_accounts().await?;
         let visible = accounts::visible(&accounts.stored.webhooks, Caller::of(&request)?);
-        let described = visible.into_iter().map(|it| describe(it, self.registry.delivery(it)));
+        let described =
+            visible.into_iter().map(|webhook| describe(webhook, self.registry.delivery(webhook)));
         Ok(Response::new(v1::ListWebhooksResponse { webhooks: described.collect() }))
     }
 
@@ -119,7 +122,8 @@ impl EventService for Opaque<EventApi> {
         &self,
         request: Request<v1::DeleteWebhookRequest>,
     ) -> Result<Response<()>, Status> {
-        let (caller, wanted) = (Caller::of(&request)?, request.get_ref());
+        let caller = Caller::of(&request)?;
+        let wanted = request.get_ref();
         let accounts = self.registry.current_accounts().await?;
         let owner = accounts::customer(&accounts, caller, &wanted.customer)?;
         let webhook = accounts::find(&accounts.stored.webhooks, (owner, &wanted.name), caller)?;
@@ -169,7 +173,7 @@ impl EventWatch {
 
 fn check_types(field: &str, types: &[String]) -> Result<(), Status> {
     let is_known =
-        |pattern: &str| pattern.len() < 64 && TYPES.iter().any(|it| matches(pattern, it));
+        |pattern: &str| pattern.len() < 64 && TYPES.iter().any(|kind| matches(pattern, kind));
     let problem = match types.iter().find(|pattern| !is_known(pattern)) {
         Some(unknown) => format!("`{}` matches none of {}", short(unknown), TYPES.join(", ")),
         None if types.len() > TYPES.len() => format!("has more than {} entries", TYPES.len()),

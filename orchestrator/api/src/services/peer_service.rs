@@ -54,7 +54,8 @@ impl PeerApi {
         if self.node.directory.is_stopping() {
             return Err(SessionError::Stopping.into());
         }
-        let (access, address) = (&self.node.access, ClientAddress::of(request.extensions()));
+        let access = &self.node.access;
+        let address = ClientAddress::of(request.extensions());
         let guest = if is_guest(request.metadata().as_ref()) {
             Some(access.guests.open_session(address)?)
         } else {

@@ -88,7 +88,7 @@ impl Field<Option<Privacy>> for i32 {
     }
 
     fn of(value: &Option<Privacy>) -> Self {
-        let privacy = value.map_or(v1::Privacy::Unspecified, |it| match it {
+        let privacy = value.map_or(v1::Privacy::Unspecified, |privacy| match privacy {
             Privacy::Any => v1::Privacy::Any,
             Privacy::SameSite => v1::Privacy::SameSite,
             Privacy::RelayOnly => v1::Privacy::RelayOnly,
@@ -103,7 +103,8 @@ impl Field<Vec<RegionBudget>> for Vec<v1::RegionBudget> {
         let rows = self.iter().take(MOST_ROWS).enumerate();
         let budgets = rows.filter_map(|(row, budget)| {
             let at = format_args!("{at}[{row}].region");
-            let (region, roots) = (region_in(faults, &at, &budget.region)?, budget.roots);
+            let region = region_in(faults, &at, &budget.region)?;
+            let roots = budget.roots;
             Some(RegionBudget { region, roots })
         });
         budgets.collect()

@@ -22,14 +22,15 @@ pub(super) async fn predict(
     let cells = channel.cells.all();
     let sizes = cells.iter().map(|cell| (channel.viewers_in(cell.id.number) as u64, cell));
     let all: u64 = sizes.clone().map(|(viewers, _)| viewers).sum();
-    let (viewers, cell) = sizes.rev().max_by_key(|it| it.0).ok_or(HandleError::NoOwner)?;
+    let (viewers, cell) = sizes.rev().max_by_key(|size| size.0).ok_or(HandleError::NoOwner)?;
     let share = Share::new([(None, viewers, all)]);
     // Only a cell's owner knows which of its peers have no session.
     let nodes = match cell.actor() {
         Ok(actor) => actor.trees().await?.nodes,
         Err(_elsewhere) => Vec::new(),
     };
-    let absent: BTreeSet<_> = nodes.iter().filter(|it| !it.session).map(|it| it.peer).collect();
+    let absent: BTreeSet<_> =
+        nodes.iter().filter(|node| !node.session).map(|node| node.peer).collect();
     let records = channel.cell_states().read(cell.id.number, CellState::clone);
     let records = records.ok_or(HandleError::NoOwner)?;
     let current = Policy::validate(&channel.record.borrow().policy);

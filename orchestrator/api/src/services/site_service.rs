@@ -39,7 +39,8 @@ impl SiteService for SiteApi {
         &self,
         request: Request<v1::SetSitesRequest>,
     ) -> Result<Response<v1::Sites>, Status> {
-        let (caller, wanted) = (Caller::of(&request)?, request.get_ref());
+        let caller = Caller::of(&request)?;
+        let wanted = request.get_ref();
         let accounts = self.registry.current_accounts().await?;
         let owner = owner(&accounts, caller, &wanted.customer)?;
         let sites =
@@ -63,7 +64,7 @@ fn owner<'a>(
 ) -> Result<Option<&'a str>, AccountError> {
     let customer = accounts::customer(accounts, caller, named)?;
     let may = customer.map_or_else(Grant::all, Customer::grant).is_visible_to(&caller.grant);
-    may.then(|| customer.map(|it| it.name.as_str())).ok_or(AccountError::AllChannels)
+    may.then(|| customer.map(|customer| customer.name.as_str())).ok_or(AccountError::AllChannels)
 }
 
 /// Checks a list, up to its first wrong entry.
@@ -82,7 +83,8 @@ fn read(
     }
     let parse =
         |text: &str| text.parse::<IpNet>().map_err(|_| "is not a subnet such as 10.1.0.0/16");
-    let (mut seen, mut subnets) = (BTreeSet::new(), Vec::new());
+    let mut seen = BTreeSet::new();
+    let mut subnets = Vec::new();
     for (index, entry) in sites.subnets.iter().enumerate() {
         let fault =
             |field, problem: &str| Faults::one(format!("sites.subnets[{index}].{field}"), problem);
@@ -116,7 +118,10 @@ fn describe(list: &SiteList) -> v1::Sites {
         site: site.to_owned(),
         mode: site_mode(mode).into(),
     });
-    v1::Sites { subnets: subnets.collect(), exits: list.exits().map(|it| it.to_string()).collect() }
+    v1::Sites {
+        subnets: subnets.collect(),
+        exits: list.exits().map(|exit| exit.to_string()).collect(),
+    }
 }
 
 /// Translates a site's mode for the API.

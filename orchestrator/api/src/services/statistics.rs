@@ -46,14 +46,14 @@ pub(crate) fn possible_offload_out(possible: &PossibleOffload) -> v1::PossibleOf
 }
 
 pub(crate) fn census_out(census: &Census, sites: Option<&SiteList>) -> v1::Census {
-    let site = |it: &SiteFigures| v1::SiteAudience {
+    let site = |figures: &SiteFigures| v1::SiteAudience {
         name: sites
-            .and_then(|sites| sites.name(it.site))
-            .or((it.site == UNKNOWN_SUBNET.site).then_some(UNKNOWN_SITE))
-            .map_or_else(|| format!("site {}", it.site), str::to_owned),
-        peers: it.peers,
-        copies: it.copies_permille as f64 / 1000.0,
-        stalls: it.stalls,
+            .and_then(|sites| sites.name(figures.site))
+            .or((figures.site == UNKNOWN_SUBNET.site).then_some(UNKNOWN_SITE))
+            .map_or_else(|| format!("site {}", figures.site), str::to_owned),
+        peers: figures.peers,
+        copies: figures.copies_permille as f64 / 1000.0,
+        stalls: figures.stalls,
     };
     // The names of the API's enumerations begin with two words that are the same for all values.
     let named = |name: &str| {
@@ -65,14 +65,14 @@ pub(crate) fn census_out(census: &Census, sites: Option<&SiteList>) -> v1::Censu
         join_ms: census.join_ms.map(quartiles_out),
         latency_ms: census.latency_ms.map(quartiles_out),
         buffer_ms: census.buffer_ms.map(quartiles_out),
-        roles: counts_out(&census.roles, |it| named(role_out(*it).as_str_name())),
-        nats: counts_out(&census.nats, |it| named(nat_out(*it).as_str_name())),
-        devices: counts_out(&census.devices, |it| named(device_out(*it).as_str_name())),
-        clients: counts_out(&census.clients, |it| named(client_out(*it).as_str_name())),
+        roles: counts_out(&census.roles, |role| named(role_out(*role).as_str_name())),
+        nats: counts_out(&census.nats, |nat| named(nat_out(*nat).as_str_name())),
+        devices: counts_out(&census.devices, |device| named(device_out(*device).as_str_name())),
+        clients: counts_out(&census.clients, |client| named(client_out(*client).as_str_name())),
         asns: counts_out(&census.asns, u32::to_string),
-        regions: counts_out(&census.regions, |it| region_name(*it)),
-        downloads: counts_out(&census.downloads, |it| {
-            it.map(|least| least.to_string()).unwrap_or_default()
+        regions: counts_out(&census.regions, |region| region_name(*region)),
+        downloads: counts_out(&census.downloads, |bucket| {
+            bucket.map(|least| least.to_string()).unwrap_or_default()
         }),
         uploads: counts_out(&census.uploads, u64::to_string),
         sites: census.sites.iter().map(site).collect(),
@@ -82,7 +82,7 @@ pub(crate) fn census_out(census: &Census, sites: Option<&SiteList>) -> v1::Censu
 pub(crate) fn history_out(past: &AudienceHistory) -> v1::History {
     let samples = past.history.samples();
     v1::History {
-        samples: samples.map(|it| sample_out(&it, past.started_at)).collect(),
+        samples: samples.map(|sample| sample_out(&sample, past.started_at)).collect(),
         peak_peers: past.history.peak_peers(),
     }
 }
@@ -141,7 +141,7 @@ mod tests {
         };
         let out = census_out(&census, None);
         let pairs = |counts: &[v1::Count]| -> Vec<(String, u32)> {
-            let pairs = counts.iter().map(|it| (it.value.clone(), it.peers));
+            let pairs = counts.iter().map(|count| (count.value.clone(), count.peers));
             pairs.collect()
         };
         assert_eq!(pairs(&out.nats), [("port_restricted".to_owned(), 3)]);

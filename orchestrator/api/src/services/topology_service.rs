@@ -101,7 +101,7 @@ impl Selection {
         let ownership = &self.channel.ownership;
         let owner = *ownership.owner(cell.shard()).borrow();
         let other = owner.filter(|owner| *owner != ownership.this());
-        other.and_then(|it| ownership.transport(it)).map(client).ok_or(HandleError::NoOwner)
+        other.and_then(|owner| ownership.transport(owner)).map(client).ok_or(HandleError::NoOwner)
     }
 
     async fn topology(self) -> Result<v1::Topology, Status> {

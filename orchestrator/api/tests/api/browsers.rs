@@ -156,7 +156,8 @@ async fn a_cluster_is_watched_without_asking_twice() {
     let first: v1::Cluster = states.next().await.unwrap().unwrap();
     assert_eq!(first.nodes.len(), 1);
     node.create("news", &no_origin()).await;
-    let held = |cluster: &v1::Cluster| cluster.shards.iter().map(|it| it.channels).sum::<u32>();
+    let held =
+        |cluster: &v1::Cluster| cluster.shards.iter().map(|shard| shard.channels).sum::<u32>();
     assert_eq!(held(&first), 0);
     let mut latest = first;
     while held(&latest) == 0 {
@@ -183,7 +184,7 @@ async fn a_page_and_a_native_peer_are_peers_of_one_tree() {
     let mut native = node.peer(open("news", 2)).await;
     assert!(native.welcome.session.is_empty(), "a stream has no name");
     let theirs = native.assigned(|assignment| !assignment.tracks.is_empty()).await;
-    let source = theirs.tracks[0].source.clone().and_then(|it| it.kind);
+    let source = theirs.tracks[0].source.clone().and_then(|source| source.kind);
     assert_eq!(source, Some(v1::source::Kind::Peer(hex(1))));
 
     // Signals work in both directions.

@@ -23,7 +23,7 @@ async fn viewers_above_the_budget_get_the_lowest_rendition() {
         let open =
             v1::Open { role: v1::PeerRole::Consumer.into(), upload_bps: 0, ..open("news", id) };
         let mut peer = node.peer(open).await;
-        let assignment = peer.assigned(|it| names(it) == [high]).await;
+        let assignment = peer.assigned(|assignment| names(assignment) == [high]).await;
         peer.flows(&assignment).await;
         peers.push(peer);
     }
@@ -32,10 +32,10 @@ async fn viewers_above_the_budget_get_the_lowest_rendition() {
     // It is not enough to lower one peer, because the lower rendition counts as well. Each peer
     // first gets both renditions and then only the lower one, so it always has a source.
     for peer in &mut peers[1..] {
-        let both = peer.assigned(|it| names(it) == [high, low]).await;
-        assert!(both.tracks.iter().all(|it| is_cdn(it.source.as_ref())));
+        let both = peer.assigned(|assignment| names(assignment) == [high, low]).await;
+        assert!(both.tracks.iter().all(|track| is_cdn(track.source.as_ref())));
         peer.flows(&both).await;
-        peer.assigned(|it| names(it) == [low]).await;
+        peer.assigned(|assignment| names(assignment) == [low]).await;
     }
     let channel = until(|| async {
         let channel = node.get("news").await;

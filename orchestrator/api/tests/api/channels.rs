@@ -184,7 +184,8 @@ async fn lists_come_in_pages_and_the_number_of_channels_is_limited() {
     assert_refused(&full, Code::ResourceExhausted, "LIMIT");
     assert!(full.get_error_details().quota_failure().is_some());
 
-    let (mut names, mut token) = (Vec::new(), String::new());
+    let mut names = Vec::new();
+    let mut token = String::new();
     loop {
         let request =
             v1::ListChannelsRequest { page_size: 2, page_token: token, ..Default::default() };

@@ -21,8 +21,8 @@ fn named(name: &str) -> v1::Customer {
 #[tokio::test]
 async fn a_customer_sees_and_changes_only_what_is_its_own() {
     let node = TestNode::dev().await;
-    let (sport, kids) =
-        (customer(&node, named("sport")).await, customer(&node, named("kids")).await);
+    let sport = customer(&node, named("sport")).await;
+    let kids = customer(&node, named("kids")).await;
     let mut channels = node.channels_as(sport.clone());
     channels.create_channel(create_request("sport-1", &no_origin())).await.unwrap();
     let foreign = channels.create_channel(create_request("kids-1", &no_origin())).await;
@@ -34,10 +34,12 @@ async fn a_customer_sees_and_changes_only_what_is_its_own() {
         node.access_as(own.clone()).create_api_token(request).await.unwrap();
     }
     let tokens = access.list_api_tokens(v1::ListApiTokensRequest {}).await.unwrap().into_inner();
-    let tokens: Vec<_> = tokens.api_tokens.iter().map(|it| (&*it.customer, &*it.name)).collect();
+    let tokens: Vec<_> =
+        tokens.api_tokens.iter().map(|token| (&*token.customer, &*token.name)).collect();
     assert_eq!(tokens, [("sport", "admin"), ("sport", "app")]);
     let seen = access.list_customers(v1::ListCustomersRequest {}).await.unwrap().into_inner();
-    let seen: Vec<_> = seen.customers.iter().map(|it| (&*it.name, it.channels)).collect();
+    let seen: Vec<_> =
+        seen.customers.iter().map(|customer| (&*customer.name, customer.channels)).collect();
     assert_eq!(seen, [("sport", 1)]);
     for name in ["kids", "nobody"] {
         let refused = access.create_api_token(token_request("x", "all", name)).await;
@@ -74,9 +76,12 @@ async fn the_limits_of_a_customer_hold_for_channels_viewers_and_requests() {
     let batch = channels.batch_create_channels(v1::BatchCreateChannelsRequest { requests });
     let results = batch.await.unwrap().into_inner().results;
     let (created, refused): (Vec<_>, Vec<_>) =
-        results.iter().enumerate().partition(|it| it.1.code == 0);
+        results.iter().enumerate().partition(|result| result.1.code == 0);
     assert_eq!(created.len(), 5, "{results:?}");
-    assert!(refused.iter().all(|it| it.1.message.contains("customer sport")), "{refused:?}");
+    assert!(
+        refused.iter().all(|result| result.1.message.contains("customer sport")),
+        "{refused:?}"
+    );
     node.create("news", &no_origin()).await;
 
     let [one, other] = [0, 1].map(|at| format!("sport-{}", created[at].0));
@@ -138,7 +143,8 @@ async fn tokens_for_different_channels_do_not_see_or_hinder_each_other() {
         let made = node.access_as(Bearer::new(&node.token)).create_api_token(request).await;
         Bearer::new(&made.unwrap().into_inner().token)
     };
-    let (sport, kids) = (limited("sport").await, limited("kids").await);
+    let sport = limited("sport").await;
+    let kids = limited("kids").await;
     let tokens = node.access_as(sport.clone()).list_api_tokens(v1::ListApiTokensRequest {}).await;
     assert_eq!(tokens.unwrap().into_inner().api_tokens.len(), 1);
     for number in 1..=10 {

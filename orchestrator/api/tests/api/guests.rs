@@ -44,7 +44,7 @@ async fn guests_may_only_watch_and_only_while_a_channel_is_public() {
     assert_eq!(node.node_when("news", 2, |_| true).await.role(), v1::PeerRole::Contributor);
 
     let mut guest = FakePeer::join(&node, GUEST, open("news", 1)).await.unwrap();
-    guest.assigned(|it| !it.tracks.is_empty()).await;
+    guest.assigned(|assignment| !assignment.tracks.is_empty()).await;
     node.channels().update_channel(set_public("news", false)).await.unwrap();
     assert_refused(&guest.end().await, Code::Unauthenticated, "TOKEN_MISSING");
     node.node.shutdown().await;
@@ -64,7 +64,7 @@ async fn the_limit_and_a_removal_apply_to_the_guests_of_an_address() {
     assert_eq!(second.end().await.code(), Code::PermissionDenied);
     until(|| async {
         let again = FakePeer::join(&node, GUEST, open("news", 3)).await;
-        again.err().filter(|it| it.code() == Code::PermissionDenied)
+        again.err().filter(|status| status.code() == Code::PermissionDenied)
     })
     .await;
     node.peer(open("news", 4)).await;

@@ -78,7 +78,8 @@ async fn channels_are_created_filtered_and_deleted_in_batches() {
     let requests = (1..=30).map(request).collect();
     let batch =
         node.channels().batch_delete_channels(v1::BatchDeleteChannelsRequest { requests }).await;
-    let codes: Vec<_> = batch.unwrap().into_inner().results.iter().map(|it| it.code).collect();
+    let codes: Vec<_> =
+        batch.unwrap().into_inner().results.iter().map(|result| result.code).collect();
     assert_eq!(codes, [vec![0; 29], vec![Code::NotFound.into()]].concat());
     assert_eq!(all(&node, Default::default()).await.len(), 1);
     node.node.shutdown().await;
@@ -119,7 +120,8 @@ async fn one_call_finds_the_only_dead_origin_without_reading_any_media() {
     let mut channels = all(&node, request).await;
     assert_eq!(channels.len(), 301);
     channels.retain(|channel| channel.origin_state() != v1::OriginState::Live);
-    let others: Vec<_> = channels.iter().map(|it| (&*it.name, it.origin_state())).collect();
+    let others: Vec<_> =
+        channels.iter().map(|channel| (&*channel.name, channel.origin_state())).collect();
     assert_eq!(others, [("channels/dead", v1::OriginState::Unreachable)]);
     assert_eq!(node.get("live").await.origin_state(), v1::OriginState::Live);
     assert_eq!(segments.load(Ordering::Relaxed), 0);

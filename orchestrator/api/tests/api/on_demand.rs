@@ -52,7 +52,7 @@ async fn only_streams_that_fit_and_exist_get_a_channel_up_to_the_limits() {
         assert_eq!(named("missing").await, Err(404));
         assert_eq!(ask(&node, format!("{origin}/live/a/other.m3u8")).await, Err(404));
         let first = join_all(["live/Cam_1"; 4].map(named)).await;
-        assert!(first.iter().all(|it| it.is_ok() && *it == first[0]), "{first:?}");
+        assert!(first.iter().all(|answer| answer.is_ok() && *answer == first[0]), "{first:?}");
         assert_ne!(Ok(named("live/cam-1").await.unwrap()), first[0]);
         assert_eq!(named("live/third").await, Err(429));
         assert_eq!(

@@ -54,7 +54,7 @@ async fn profiles_have_device_and_region_but_no_address() {
     let known = |nat| {
         move |node: &v1::Node| {
             let there = node.locality.as_ref();
-            node.profile == Some(profile(nat)) && there.is_some_and(|it| it.site == 7)
+            node.profile == Some(profile(nat)) && there.is_some_and(|place| place.site == 7)
         }
     };
     let unknown = known(v1::NatClass::Unspecified);
@@ -106,7 +106,8 @@ async fn a_node_announces_its_stun_service_and_answers() {
     let node = TestNode::start(NodeConfig { stun: Some(stun), ..NodeConfig::dev() }).await;
     node.create("news", &origin().await).await;
     let peer = node.peer(open("news", 1)).await;
-    let (host, ports) = (&peer.welcome.stun_host, &peer.welcome.stun_ports);
+    let host = &peer.welcome.stun_host;
+    let ports = &peer.welcome.stun_ports;
     assert_eq!((host.as_str(), ports.len()), ("127.0.0.1", 2));
     assert_ne!(ports[0], ports[1]);
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
@@ -132,8 +133,8 @@ async fn a_predicted_policy_changes_nothing() {
     let mut peers = Vec::new();
     for id in 1..=3 {
         let mut peer = node.peer(open("news", id)).await;
-        let placed = |it: &v1::Assignment| {
-            let source = it.tracks.first().and_then(|track| track.source.as_ref());
+        let placed = |assignment: &v1::Assignment| {
+            let source = assignment.tracks.first().and_then(|track| track.source.as_ref());
             is_cdn(source) && id == 1 || source_peer(source).is_some()
         };
         let assignment = peer.assigned(placed).await;
@@ -150,7 +151,8 @@ async fn a_predicted_policy_changes_nothing() {
     let before = node.nodes("news").await;
     let two_roots = v1::Policy { target_roots: Some(2), ..v1::Policy::default() };
     let planned = node.channels().plan_channel(plan(two_roots)).await.unwrap().into_inner();
-    let (now, then) = (planned.now.unwrap(), planned.then.unwrap());
+    let now = planned.now.unwrap();
+    let then = planned.then.unwrap();
     assert_eq!((now.peers, now.roots), (3, 1));
     assert_eq!((then.peers, then.roots), (3, 2), "{planned:?}");
     assert!(planned.settled && planned.moves >= 1 && planned.peers_moved >= 1);

@@ -41,19 +41,20 @@ async fn replay(recorded: Vec<FromPeer>) {
     let id = first.peer.clone();
     let mut peer = FakePeer::join(&node, &token, first).await.unwrap();
     let mut child = None;
-    let (mut assignment, mut signals) = (v1::Assignment::default(), 0);
+    let mut assignment = v1::Assignment::default();
+    let mut signals = 0;
     for kind in recorded {
         match kind {
             // The recorded peer is a root at first, and then the parent of a child.
             FromPeer::Acknowledge(_) if assignment.tracks.is_empty() => {
-                assignment = peer.assigned(|it| !it.tracks.is_empty()).await;
+                assignment = peer.assigned(|assignment| !assignment.tracks.is_empty()).await;
             }
             FromPeer::Acknowledge(_) => {}
             FromPeer::Signal(signal) => {
                 if child.is_none() {
                     let open = v1::Open { peer: signal.peer.clone(), ..open("live", 0) };
                     child = FakePeer::join(&node, &token, open).await.ok();
-                    assignment = peer.assigned(|it| !it.children.is_empty()).await;
+                    assignment = peer.assigned(|assignment| !assignment.children.is_empty()).await;
                 }
                 signals += 1;
                 peer.send(FromPeer::Signal(signal)).await;

@@ -292,10 +292,14 @@ async fn repeated_offers_do_not_fill_a_parents_downlink() {
     node.create("news", &origin().await).await;
     node.tracks("news").await;
     let mut parent = node.peer(open("news", 1)).await;
-    let assignment = parent.assigned(|it| !it.tracks.is_empty()).await;
+    let assignment = parent.assigned(|assignment| !assignment.tracks.is_empty()).await;
     parent.flows(&assignment).await;
     let mut child = node.peer(open("news", 2)).await;
-    child.assigned(|it| it.tracks.iter().any(|it| source_peer(it.source.as_ref()).is_some())).await;
+    child
+        .assigned(|assignment| {
+            assignment.tracks.iter().any(|track| source_peer(track.source.as_ref()).is_some())
+        })
+        .await;
     send_offers(&child, 100).await;
     let kind = Some(signal::Kind::AnswerSdp("last".to_owned()));
     child.send(FromPeer::Signal(v1::Signal { peer: hex(1), attempt: 100, kind })).await;
@@ -323,7 +327,7 @@ async fn only_the_session_of_a_peer_that_does_not_read_ends() {
     let relay =
         v1::Open { role: v1::PeerRole::Relay.into(), upload_bps: 1 << 30, ..open("news", 1) };
     let mut slow_reader = node.peer(relay).await;
-    let assignment = slow_reader.assigned(|it| !it.tracks.is_empty()).await;
+    let assignment = slow_reader.assigned(|assignment| !assignment.tracks.is_empty()).await;
     slow_reader.flows(&assignment).await;
     // Peer 1 is the parent of the others, so they may exchange signals with it.
     let parent =
@@ -331,7 +335,7 @@ async fn only_the_session_of_a_peer_that_does_not_read_ends() {
     let mut senders = Vec::new();
     for id in 2..=11 {
         let mut sender = node.peer(v1::Open { upload_bps: 0, ..open("news", id) }).await;
-        sender.assigned(|it| parent(it) == Some(hex(1))).await;
+        sender.assigned(|assignment| parent(assignment) == Some(hex(1))).await;
         senders.push(sender);
     }
     // Together, these signals are larger than the flow-control windows and the queue.
@@ -339,8 +343,10 @@ async fn only_the_session_of_a_peer_that_does_not_read_ends() {
         send_offers(sender, 8).await;
     }
     drop(
-        futures::future::select_all(senders.iter_mut().map(|it| Box::pin(it.signal_refused())))
-            .await,
+        futures::future::select_all(
+            senders.iter_mut().map(|sender| Box::pin(sender.signal_refused())),
+        )
+        .await,
     );
     let sender = &senders[0];
     assert_refused(&slow_reader.end().await, Code::ResourceExhausted, "LAGGARD");

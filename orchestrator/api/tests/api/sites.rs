@@ -67,15 +67,16 @@ async fn each_site_takes_one_copy_and_a_vpn_shares_nothing() {
         (7, 7, None),
     ] {
         let mut peer = node.peer(v1::Open { profile: Some(at(subnet)), ..open("news", id) }).await;
-        let assignment = peer.assigned(|it| !it.tracks.is_empty()).await;
+        let assignment = peer.assigned(|assignment| !assignment.tracks.is_empty()).await;
         assert_eq!(source_peer(assignment.tracks[0].source.as_ref()), parent.map(hex), "peer {id}");
         peer.flows(&assignment).await;
         peers.push(peer);
     }
     assert_eq!(node.node_when("news", 2, |_| true).await.role(), v1::PeerRole::Consumer);
-    let all_counted = |it: &v1::Census| it.sites.iter().map(|site| site.peers).sum::<u32>() == 6;
+    let all_counted =
+        |census: &v1::Census| census.sites.iter().map(|site| site.peers).sum::<u32>() == 6;
     let census = until(|| async { node.get("news").await.census.filter(all_counted) }).await;
-    let sites: Vec<_> = census.sites.iter().map(|it| (it.name.as_str(), it.copies)).collect();
+    let sites: Vec<_> = census.sites.iter().map(|site| (site.name.as_str(), site.copies)).collect();
     assert_eq!(sites, [("VPN", 2.0), ("Oslo", 1.0), ("Bern", 1.0)]);
 
     // A new local address ends a session, and so does a new mode.
@@ -92,7 +93,10 @@ async fn each_site_takes_one_copy_and_a_vpn_shares_nothing() {
             ..open("news", id)
         };
         *old = node.peer(again).await;
-        old.assigned(|it| source_peer(it.tracks[0].source.as_ref()) == parent.map(hex)).await;
+        old.assigned(|assignment| {
+            source_peer(assignment.tracks[0].source.as_ref()) == parent.map(hex)
+        })
+        .await;
     }
     node.node.shutdown().await;
 }
@@ -106,7 +110,7 @@ async fn a_viewer_behind_an_exit_has_no_neighbour_until_it_tells_its_local_addre
     let mut peers = Vec::new();
     for (id, profile) in [(1, Some(at(7))), (2, None), (3, None)] {
         let mut peer = node.peer(v1::Open { profile, ..open("news", id) }).await;
-        let assignment = peer.assigned(|it| !it.tracks.is_empty()).await;
+        let assignment = peer.assigned(|assignment| !assignment.tracks.is_empty()).await;
         assert_eq!(source_peer(assignment.tracks[0].source.as_ref()), None, "peer {id}");
         peer.flows(&assignment).await;
         peers.push(peer);

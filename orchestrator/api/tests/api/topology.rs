@@ -25,20 +25,23 @@ async fn pair() -> Pair {
     let token = node.viewer_token("news").await;
     let mut root = FakePeer::join(&node, &token, open("news", 1)).await.unwrap();
     let assignment = root
-        .assigned(|it| it.tracks.first().is_some_and(|track| is_cdn(track.source.as_ref())))
+        .assigned(|assignment| {
+            assignment.tracks.first().is_some_and(|track| is_cdn(track.source.as_ref()))
+        })
         .await;
     assert!(assignment.cdn_lease.is_some_and(|lease| lease.rate_bps > 0));
     root.flows(&assignment).await;
     node.node_when("news", 1, |node| node.state() == v1::NodeState::Active).await;
     let mut child = FakePeer::join(&node, &token, open("news", 2)).await.unwrap();
     let assignment = child
-        .assigned(|it| {
-            it.tracks
+        .assigned(|assignment| {
+            assignment
+                .tracks
                 .first()
                 .is_some_and(|track| source_peer(track.source.as_ref()) == Some(hex(1)))
         })
         .await;
-    root.assigned(|it| it.children.iter().any(|child| child.peer == hex(2))).await;
+    root.assigned(|assignment| assignment.children.iter().any(|child| child.peer == hex(2))).await;
     child.flows(&assignment).await;
     Pair { node, token, root, child }
 }
@@ -110,7 +113,7 @@ async fn a_watched_topology_follows_the_tree_and_skips_for_slow_readers() {
             break;
         }
     }
-    pair.root.assigned(|it| it.children.is_empty()).await;
+    pair.root.assigned(|assignment| assignment.children.is_empty()).await;
     pair.node.node.shutdown().await;
 }
 
@@ -176,13 +179,15 @@ async fn the_audience_is_counted_and_remembered() {
     .await;
     let joins = census.join_ms.unwrap();
     assert_eq!((joins.lower, joins.upper), (400, 900));
-    let clients: Vec<_> = census.clients.iter().map(|it| (&it.value[..], it.peers)).collect();
+    let clients: Vec<_> =
+        census.clients.iter().map(|client| (&client.value[..], client.peers)).collect();
     assert_eq!(clients, [("native", 1), ("firefox", 1)]);
 
     let history = until(|| async {
         let request = v1::GetHistoryRequest { name: "channels/news".to_owned() };
         let history = pair.node.channels().get_history(request).await.unwrap().into_inner();
-        let formed = history.samples.last().is_some_and(|it| it.roots == 1 && it.peers == 2);
+        let formed =
+            history.samples.last().is_some_and(|sample| sample.roots == 1 && sample.peers == 2);
         formed.then_some(history)
     })
     .await;
@@ -295,14 +300,16 @@ async fn a_returning_peer_keeps_its_place_and_its_assignment() {
     let mut child = FakePeer::join(&pair.node, &pair.token, v1::Open { ticket, ..open("news", 2) })
         .await
         .unwrap();
-    let assignment = child.assigned(|it| !it.tracks.is_empty()).await;
+    let assignment = child.assigned(|assignment| !assignment.tracks.is_empty()).await;
     assert_eq!(source_peer(assignment.tracks[0].source.as_ref()), Some(hex(1)));
     let after = pair.node.node_when("news", 2, |node| node.session).await;
     assert_eq!((before.source, before.depth), (after.source, after.depth));
     pair.root.send(FromPeer::Leave(v1::Leave {})).await;
     assert_eq!(pair.root.end().await.code(), Code::Ok);
     let assignment = child
-        .assigned(|it| it.tracks.first().is_some_and(|track| is_cdn(track.source.as_ref())))
+        .assigned(|assignment| {
+            assignment.tracks.first().is_some_and(|track| is_cdn(track.source.as_ref()))
+        })
         .await;
     assert!(assignment.generation.is_some());
     pair.node.node.shutdown().await;

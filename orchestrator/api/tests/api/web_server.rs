@@ -41,12 +41,13 @@ impl Site {
         };
         let url =
             format!("http://{}", serve(Router::new().route("/hls/{*file}", get(playlist))).await);
-        let (marks, listen) = (
-            tempfile::tempdir().unwrap(),
-            nowhere().trim_start_matches("http://").parse().unwrap(),
-        );
+        let marks = tempfile::tempdir().unwrap();
+        let listen = nowhere().trim_start_matches("http://").parse().unwrap();
         let mut config = NodeConfig::dev();
-        config.on_demand.patterns.extend(pattern.map(|it| format!("{url}{it}").parse().unwrap()));
+        config
+            .on_demand
+            .patterns
+            .extend(pattern.map(|pattern| format!("{url}{pattern}").parse().unwrap()));
         config.web_server = Some(WebServerConfig {
             url: url.parse().unwrap(),
             upstream: Some("http://127.0.0.1:1".parse().unwrap()),
@@ -69,7 +70,7 @@ impl Site {
             .header("x-forwarded-uri", uri);
         headers
             .iter()
-            .fold(request, |it, (name, value)| it.header(*name, *value))
+            .fold(request, |request, (name, value)| request.header(*name, *value))
             .send()
             .await
             .unwrap()
@@ -168,7 +169,7 @@ async fn a_customers_channel_is_fetched_without_the_nodes_pass() {
     let request = create_request("sport-1", &format!("{}/hls/board.m3u8", site.url));
     channels.create_channel(request).await.unwrap();
     let seen =
-        until(|| async { Some(site.seen.lock().unwrap().clone()).filter(|it| !it.is_empty()) });
+        until(|| async { Some(site.seen.lock().unwrap().clone()).filter(|seen| !seen.is_empty()) });
     assert!(!seen.await.contains_key("x-espalier-pass"));
     site.node.node.shutdown().await;
 }
@@ -185,9 +186,11 @@ async fn a_token_opens_its_own_stream_and_outlasts_its_time_only_for_those_who_w
         ..Default::default()
     };
     let token = site.node.channels().issue_viewer_token(request).await.unwrap().into_inner().token;
-    let (bearer, file, peer) = (format!("Bearer {token}"), ["/hls/board/any.mp4"], hex(1));
-    let (shown, in_query) =
-        (("authorization", bearer.as_str()), format!("{}?token={token}", file[0]));
+    let bearer = format!("Bearer {token}");
+    let file = ["/hls/board/any.mp4"];
+    let peer = hex(1);
+    let shown = ("authorization", bearer.as_str());
+    let in_query = format!("{}?token={token}", file[0]);
     site.expect(200, &file, &[shown]).await;
     site.expect(403, &["/hls/other/any.mp4"], &[shown]).await;
     site.expect(401, &file, &[("authorization", "Bearer public")]).await;
@@ -195,7 +198,15 @@ async fn a_token_opens_its_own_stream_and_outlasts_its_time_only_for_those_who_w
         reqwest::Client::new().post(format!("{}/stream?channel=board", site.node.node.endpoint()));
     let cookies =
         [site.answer(&in_query, &[]).await, lookup.bearer_auth(&token).send().await.unwrap()].map(
-            |it| it.headers()["set-cookie"].to_str().unwrap().split(';').next().unwrap().to_owned(),
+            |response| {
+                response.headers()["set-cookie"]
+                    .to_str()
+                    .unwrap()
+                    .split(';')
+                    .next()
+                    .unwrap()
+                    .to_owned()
+            },
         );
     let _watching = FakePeer::join(&site.node, &token, open("board", 1)).await.unwrap();
 

@@ -78,7 +78,8 @@ fn write(dir: &Path, pems: &CertificatePems) -> CertificateFiles {
 
 #[tokio::test]
 async fn certificates_are_reloaded_unless_the_new_files_are_invalid() {
-    let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new());
+    let dir = tempfile::tempdir().unwrap();
+    let authority = Authority::new();
     let first = authority.certificate(1, 20);
     let files = write(dir.path(), &first);
     let stopping = CancellationToken::new();
@@ -100,14 +101,16 @@ async fn certificates_are_reloaded_unless_the_new_files_are_invalid() {
     std::fs::write(&files.key, &second.key).unwrap();
     until("the new certificate", || days_until(followed.expires()) == 89).await;
     assert_eq!(followed.problem(), None);
-    until("the refusal", || other.problem().is_some_and(|it| it.contains("not signed"))).await;
+    until("the refusal", || other.problem().is_some_and(|problem| problem.contains("not signed")))
+        .await;
     assert_eq!(days_until(other.expires()), 19);
     stopping.cancel();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_certificate_of_a_removed_node_is_refused() {
-    let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new());
+    let dir = tempfile::tempdir().unwrap();
+    let authority = Authority::new();
     let addresses: Vec<String> =
         (0..3).map(|_| free_address(Ipv4Addr::LOCALHOST.into()).unwrap().to_string()).collect();
     let tls = |node| TlsConfig { pems: authority.certificate(node, 30), files: None };

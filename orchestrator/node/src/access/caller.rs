@@ -69,7 +69,7 @@ impl Caller {
                 Some(customer) => format!("{customer}/{}", self.token),
                 None => self.token.clone(),
             },
-            address: self.address.map(|it| it.to_string()).unwrap_or_default(),
+            address: self.address.map(|address| address.to_string()).unwrap_or_default(),
             ..Event::new(kind, text)
         }
     }

@@ -87,7 +87,8 @@ impl Guests {
     /// # Errors
     /// If the address has too many, or opens them too fast.
     pub fn open_session(&self, address: ClientAddress) -> Result<CountedGuest, AccessError> {
-        let (network, limit) = (address.network(), self.limits.guests_per_address);
+        let network = address.network();
+        let limit = self.limits.guests_per_address;
         let refused = |name, error| {
             limit_reached(name, address.0);
             error
@@ -118,7 +119,7 @@ impl Guests {
     /// Returns whether the guests of an address can have watched for this time too.
     pub fn may_report(&self, address: ClientAddress, viewing: Duration) -> bool {
         let seconds = NonZeroU32::new(u32::try_from(viewing.as_secs()).unwrap_or(u32::MAX));
-        let seconds = seconds.map_or(LEAST_SECONDS, |it| it.max(LEAST_SECONDS));
+        let seconds = seconds.map_or(LEAST_SECONDS, |seconds| seconds.max(LEAST_SECONDS));
         let may = matches!(self.viewing.check_key_n(&address.network(), seconds), Ok(Ok(())));
         if !may {
             limit_reached("guest_measurements", address.0);

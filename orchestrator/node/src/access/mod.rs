@@ -193,7 +193,9 @@ impl Access {
     pub fn verify(&self, token: &str, grace: Duration) -> Result<Claims, AccessError> {
         let keys = Arc::clone(&self.keys.borrow());
         let claims = match verify_late(&keys.viewers, token, time(), grace) {
-            Err(VerifyError::UnknownSigner) => self.verify_by_issuers(token, grace).map(|it| it.0),
+            Err(VerifyError::UnknownSigner) => {
+                self.verify_by_issuers(token, grace).map(|verified| verified.0)
+            }
             decided => decided,
         };
         claims.map_err(AccessError::Viewer)

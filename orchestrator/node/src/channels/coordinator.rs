@@ -37,8 +37,10 @@ const FULLNESS_LIFETIME: Duration = Duration::from_millis(500);
 /// Adds and closes the channel's cells, until the actor of cell 0 has ended.
 pub(crate) async fn divide(channel: Arc<Channel>, first: CellHandle) {
     let mut division = Division::new(channel.cell_size);
-    let (begun, mut summary) = (Instant::now(), first.watch());
-    let (mut reading, mut placed) = (None, begun);
+    let begun = Instant::now();
+    let mut summary = first.watch();
+    let mut reading = None;
+    let mut placed = begun;
     loop {
         let peers = summary.borrow_and_update().audience.peers;
         // The planner needs the tracks, also if all sessions are at other nodes.
@@ -102,7 +104,8 @@ async fn add_up_while_divided(
     first: &CellHandle,
     totals: &mut Totals,
 ) -> Option<()> {
-    let (mut shares, mut next_shares) = (BTreeMap::new(), Instant::now());
+    let mut shares = BTreeMap::new();
+    let mut next_shares = Instant::now();
     loop {
         for (number, summary) in exchange(channel, &core::mem::take(&mut shares)).await {
             totals.update(number, summary);
@@ -152,7 +155,8 @@ pub async fn is_origin_full(channel: &Channel) -> bool {
             exchange_with(channel.ownership.transport(owner)?, channel, &first).await
         };
         let cells = timeout(FULLNESS_TIMEOUT, Box::pin(asked)).await.ok().flatten();
-        *known = Some((Instant::now(), cells.iter().flatten().any(|(_, it)| it.is_origin_full)));
+        *known =
+            Some((Instant::now(), cells.iter().flatten().any(|(_, view)| view.is_origin_full)));
     }
     known.is_some_and(|(_, is_full)| is_full)
 }
@@ -160,7 +164,7 @@ pub async fn is_origin_full(channel: &Channel) -> bool {
 /// Cell 0 takes no share from others. A request that names it gets the whole channel's figures instead.
 fn exchange_here(channel: &Channel, shares: &BTreeMap<u32, Share>) -> Vec<(u32, Summary)> {
     if shares.contains_key(&0) {
-        return Vec::from_iter(channel.actor().map(|it| (0, it.watch().borrow().clone())));
+        return Vec::from_iter(channel.actor().map(|actor| (0, actor.watch().borrow().clone())));
     }
     let mut summaries = Vec::new();
     for cell in channel.cells.all().iter().filter(|cell| cell.id.number > 0) {

@@ -26,7 +26,8 @@ impl Headcount {
     /// Notes a sign of somebody who counts once their signs have gone on for `after`. `viewer` tells them
     /// from others in the same network.
     pub fn note(&mut self, network: IpAddr, viewer: impl Hash, after: Duration) {
-        let (now, viewer) = (Instant::now(), self.seen.hasher().hash_one(viewer));
+        let now = Instant::now();
+        let viewer = self.seen.hasher().hash_one(viewer);
         self.tidy(now);
         let known = self.seen.entry(network).or_default();
         if let Some((_, last)) = known.get_mut(&viewer) {
@@ -64,10 +65,15 @@ mod tests {
     fn viewers_count_once_for_a_while_and_up_to_a_limit() {
         let (mut heads, [home, flood]) = (Headcount::default(), [[1; 4], [2; 4]].map(IpAddr::from));
         (0..5_000).for_each(|n| heads.note(flood, n, Duration::ZERO));
-        ["a", "b", "a"].iter().for_each(|it| heads.note(home, it, Duration::ZERO));
+        ["a", "b", "a"].iter().for_each(|agent| heads.note(home, agent, Duration::ZERO));
         heads.note(home, "a probe", COUNTS_FOR);
         assert_eq!(heads.count(), 2_002);
-        heads.seen.get_mut(&flood).unwrap().values_mut().for_each(|it| it.1 -= COUNTS_FOR * 2);
+        heads
+            .seen
+            .get_mut(&flood)
+            .unwrap()
+            .values_mut()
+            .for_each(|visit| visit.1 -= COUNTS_FOR * 2);
         heads.tidied = None;
         assert_eq!(heads.count(), 2);
     }

@@ -92,7 +92,7 @@ fn of_viewers(view: &Summary) -> Finding {
 /// The offload has fallen below half of what is possible, and has recovered at three quarters.
 fn of_offload(view: &Summary) -> Option<Finding> {
     let offload = view.audience.offload_permille;
-    let possible = view.possible_offload.as_ref().map_or(0, |it| it.permille);
+    let possible = view.possible_offload.as_ref().map_or(0, |offload| offload.permille);
     let text =
         format!("the offload is {} %, and the uplinks allow {} %", offload / 10, possible / 10);
     let finding = |value, kind| Finding::new((Condition::Offload, value), 30, kind, text);
@@ -109,7 +109,8 @@ fn of_offload(view: &Summary) -> Option<Finding> {
 fn of_budgets(view: &Summary) -> Finding {
     let (value, kind, text) = match view.exceeded_budgets().first() {
         Some(budget) => {
-            let (roots, limit) = (budget.roots, budget.limit);
+            let roots = budget.roots;
+            let limit = budget.limit;
             let text = format!("the CDN feeds {roots} streams, and the policy allows {limit}");
             (1, "budget.exceeded", text)
         }
@@ -231,7 +232,8 @@ mod tests {
             view.audience.offload_permille = offload;
             view.possible_offload =
                 Some(PossibleOffload { permille: possible, losses: Vec::new() });
-            let found = of_offload(&view).map(|it| (it.value, it.event.map(|event| event.0)));
+            let found = of_offload(&view)
+                .map(|finding| (finding.value, finding.event.map(|event| event.0)));
             assert_eq!(found, expect, "{offload} of {possible}");
         }
     }

@@ -15,8 +15,8 @@ impl StreamUrl {
     /// Returns `None` if the text is no URL of a stream.
     pub fn parse(text: &str) -> Option<Self> {
         let url = Url::parse(text).ok()?;
-        let port = url.port().filter(|it| ![80, 443].contains(it));
-        let port = port.map(|it| format!(":{it}")).unwrap_or_default();
+        let port = url.port().filter(|port| ![80, 443].contains(port));
+        let port = port.map(|port| format!(":{port}")).unwrap_or_default();
         let host = match url.host_str()?.trim_end_matches('.') {
             "localhost" | "[::1]" => "127.0.0.1",
             host => host,
@@ -45,12 +45,14 @@ impl StreamUrl {
     /// Returns the playlists after which this file may be named, as `cam1_720.m3u8` is after `cam1.m3u8`.
     pub fn namesakes(&self) -> impl Iterator<Item = Self> {
         let ends = self.0.rmatch_indices(['_', '-', '.', '/']).take(MAX_WORDS);
-        ends.flat_map(|(end, _)| ["m3u8", "mpd"].map(|it| Self(format!("{}.{it}", &self.0[..end]))))
+        ends.flat_map(|(end, _)| {
+            ["m3u8", "mpd"].map(|extension| Self(format!("{}.{extension}", &self.0[..end])))
+        })
     }
 
     /// Returns the URL without its file name.
     pub fn folder(&self) -> &str {
-        self.0.rsplit_once('/').map_or(&self.0, |it| it.0)
+        self.0.rsplit_once('/').map_or(&self.0, |parts| parts.0)
     }
 }
 

@@ -27,7 +27,8 @@ pub struct Stream {
 impl Stream {
     /// Returns a public stream without a channel.
     pub fn open(uri: &str) -> Option<Arc<Self>> {
-        let (url, origin) = (StreamUrl::parse(uri)?, Origin::open(uri));
+        let url = StreamUrl::parse(uri)?;
+        let origin = Origin::open(uri);
         Some(Arc::new(Self { url, origin, channel: None, is_public: true }))
     }
 
@@ -38,7 +39,8 @@ impl Stream {
             Url::parse(&self.origin.uri).ok().filter(|_| upstream.host() == self.url.host())?;
         let uri =
             format!("{}{}", &server.url[..Position::BeforePath], &own[Position::BeforePath..]);
-        let (url, origin) = (StreamUrl::parse(&uri)?, Origin { uri, ..self.origin.clone() });
+        let url = StreamUrl::parse(&uri)?;
+        let origin = Origin { uri, ..self.origin.clone() };
         Some(Self { url, origin, channel: self.channel.clone(), is_public: self.is_public })
     }
 
@@ -69,23 +71,25 @@ impl Streams {
     /// Notes that a channel has this record now, or is gone. Returns whether less may be public.
     pub fn set(&mut self, id: &ChannelId, record: Option<&ChannelRecord>) -> bool {
         let own = record.and_then(|record| {
-            let (url, origin) = (StreamUrl::parse(&record.origin_uri)?, record.origin());
-            let (channel, is_public) = (Some(id.clone()), record.policy.public());
+            let url = StreamUrl::parse(&record.origin_uri)?;
+            let origin = record.origin();
+            let channel = Some(id.clone());
+            let is_public = record.policy.public();
             Some(Stream { url, origin, channel, is_public })
         });
-        let private = own.as_ref().filter(|it| !it.is_public);
-        let served = private.and_then(|it| it.as_served_by(self.web_server.as_ref()?));
+        let private = own.as_ref().filter(|stream| !stream.is_public);
+        let served = private.and_then(|stream| stream.as_served_by(self.web_server.as_ref()?));
         let now: Vec<_> = own.into_iter().chain(served).map(Arc::new).collect();
         if self.by_channel.get(id) == Some(&now) {
             return false;
         }
         let before = self.by_channel.remove(id).unwrap_or_default();
-        let narrows = !before.is_empty() || now.iter().any(|it| !it.is_public);
+        let narrows = !before.is_empty() || now.iter().any(|stream| !stream.is_public);
         for stream in before {
             self.by_url.remove(&stream.key());
         }
         if !now.is_empty() {
-            self.by_url.extend(now.iter().map(|it| (it.key(), Arc::clone(it))));
+            self.by_url.extend(now.iter().map(|stream| (stream.key(), Arc::clone(stream))));
             self.by_channel.insert(id.clone(), now);
         }
         self.revision += u64::from(narrows);
@@ -95,7 +99,7 @@ impl Streams {
     /// Returns the public or the private streams that have exactly this URL.
     pub fn at(&self, url: &StreamUrl, are_public: bool) -> Vec<Arc<Stream>> {
         let [_before, from] = self.around(url, are_public);
-        from.take_while(|it| it.url == *url).cloned().collect()
+        from.take_while(|stream| stream.url == *url).cloned().collect()
     }
 
     /// Returns the public or the private streams at a URL's host in the order of their URLs: those
@@ -110,7 +114,9 @@ impl Streams {
             [Box::new(self.by_url.range(..key.clone()).rev()), Box::new(self.by_url.range(key..))];
         sides.map(|side| {
             let streams = side.map(|(_, stream)| stream);
-            streams.take_while(move |it| it.is_public == are_public && it.url.host() == url.host())
+            streams.take_while(move |stream| {
+                stream.is_public == are_public && stream.url.host() == url.host()
+            })
         })
     }
 }

@@ -66,7 +66,7 @@ fn read_section(mut section: Section<'_>, is_gateway: bool) -> Option<ClusterSet
     let key = key(&mut section);
     let formation = formation(&mut section, advertise.as_deref(), is_gateway);
     // A section with a mistake is there, but has no value.
-    let tls = section.section("tls").map(|it| tls(it, true));
+    let tls = section.section("tls").map(|section| tls(section, true));
     let election_timeout_ms = section.number("election_timeout_ms", ELECTION_TIMEOUTS_MS);
     let plain = section.text("between_nodes");
     match plain.as_deref() {
@@ -93,7 +93,9 @@ fn read_section(mut section: Section<'_>, is_gateway: bool) -> Option<ClusterSet
 fn key(section: &mut Section<'_>) -> Option<ClusterKey> {
     let path = section.required_text("key_file")?;
     section.file("key_file", &path, |path| match fs::read_to_string(path) {
-        Ok(text) => ClusterKey::from_text(&text).map_err(|it| format!("{} {it}", path.display())),
+        Ok(text) => {
+            ClusterKey::from_text(&text).map_err(|problem| format!("{} {problem}", path.display()))
+        }
         Err(error) => Err(format!("cannot read {}: {error}", path.display())),
     })
 }

@@ -68,12 +68,12 @@ impl GeoDatabase {
 
     /// Returns the region code of the country that the address is in; 0 if unknown.
     pub fn country(&self, address: IpAddr) -> u16 {
-        self.0.lookup(address).ok().and_then(|it| country_in(&it)).unwrap_or(0)
+        self.0.lookup(address).ok().and_then(|entry| country_in(&entry)).unwrap_or(0)
     }
 
     /// Returns the number of the autonomous system that announces the address; 0 if unknown.
     pub(crate) fn system(&self, address: IpAddr) -> u32 {
-        self.0.lookup(address).ok().and_then(|it| system_in(&it)).unwrap_or(0)
+        self.0.lookup(address).ok().and_then(|entry| system_in(&entry)).unwrap_or(0)
     }
 
     fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
@@ -81,11 +81,11 @@ impl GeoDatabase {
     }
 
     pub(crate) fn has_countries(&self) -> bool {
-        self.entries().take(SAMPLE).any(|it| country_in(&it).is_some())
+        self.entries().take(SAMPLE).any(|entry| country_in(&entry).is_some())
     }
 
     pub(crate) fn has_systems(&self) -> bool {
-        self.entries().take(SAMPLE).any(|it| system_in(&it).is_some())
+        self.entries().take(SAMPLE).any(|entry| system_in(&entry).is_some())
     }
 
     /// Returns the names of the autonomous systems, by keys such as `AS3320`. The first call reads the
@@ -94,13 +94,13 @@ impl GeoDatabase {
         let this = Arc::clone(self);
         let read = move || {
             let mut seen = HashSet::new();
-            let named = |it: Entry<'_>| {
+            let named = |entry: Entry<'_>| {
                 Some((
-                    format!("AS{}", system_in(&it)?),
-                    NAME.iter().find_map(|path| value::<String>(&it, path))?,
+                    format!("AS{}", system_in(&entry)?),
+                    NAME.iter().find_map(|path| value::<String>(&entry, path))?,
                 ))
             };
-            this.entries().filter(|it| seen.insert(it.offset())).filter_map(named).collect()
+            this.entries().filter(|entry| seen.insert(entry.offset())).filter_map(named).collect()
         };
         self.1
             .get_or_init(|| async { tokio::task::spawn_blocking(read).await.unwrap_or_default() })
@@ -168,7 +168,8 @@ pub(crate) mod tests {
         let bits = u32::from(subnet.network());
         // The search tree has one node for each bit of the prefix. One branch leads to the next
         // node, the other to "not found".
-        let (nothing, found) = (depth, depth + 16);
+        let nothing = depth;
+        let found = depth + 16;
         let mut out = Vec::new();
         for level in 0..depth {
             let onwards = if level + 1 == depth { found } else { level + 1 };
@@ -231,7 +232,7 @@ pub(crate) mod tests {
         ] {
             let found = Arc::new(database(
                 "192.0.2.0/24",
-                &Value::Map(fields.map(|it| (it.0, Value::Text(it.1))).into()),
+                &Value::Map(fields.map(|field| (field.0, Value::Text(field.1))).into()),
             ));
             assert_eq!((found.country(address), found.system(address)), (83, 9));
             assert_eq!(found.names().await["AS9"], "Nine");

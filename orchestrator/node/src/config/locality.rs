@@ -30,8 +30,8 @@ pub(super) fn read(mut section: Section<'_>) -> LocalityConfig {
     let mut countries = database(&mut section, "country_database");
     let mut systems = database(&mut section, "asn_database");
     // The files have each other's keys.
-    if countries.iter().all(|it| it.has_systems() && !it.has_countries())
-        && systems.iter().all(|it| it.has_countries() && !it.has_systems())
+    if countries.iter().all(|database| database.has_systems() && !database.has_countries())
+        && systems.iter().all(|database| database.has_countries() && !database.has_systems())
     {
         std::mem::swap(&mut countries, &mut systems);
     }
@@ -113,7 +113,7 @@ mod tests {
                     subnet = \"y\"\nregion = \"Europe\"";
         let dir = tempfile::tempdir().unwrap();
         let mistakes = NodeConfig::from_toml(text, dir.path()).unwrap_err();
-        let mut keys: Vec<_> = mistakes.0.iter().map(|it| it.key.as_str()).collect();
+        let mut keys: Vec<_> = mistakes.0.iter().map(|mistake| mistake.key.as_str()).collect();
         keys.sort_unstable();
         let expected = [
             "locality.country_database",

@@ -103,7 +103,7 @@ pub(super) fn read(mut section: Section<'_>) -> OnDemandConfig {
         section.mistake("patterns", "is missing");
     }
     let idle = section.text("idle").and_then(|text| {
-        let idle = parse_duration(&text).ok().filter(|it| it.as_secs() > 0);
+        let idle = parse_duration(&text).ok().filter(|idle| idle.as_secs() > 0);
         if idle.is_none() {
             section.mistake("idle", format!("`{text}` is not a duration such as 1h"));
         }
@@ -124,7 +124,7 @@ pub(super) fn read(mut section: Section<'_>) -> OnDemandConfig {
         viewer_address_parts: section
             .texts("viewer_address_parts")
             .into_iter()
-            .map(|it| it.1)
+            .map(|item| item.1)
             .collect(),
     }
 }

@@ -102,7 +102,7 @@ impl<'a> Section<'a> {
             self.wrong_type(key, "a whole number", &value);
             return None;
         };
-        let found = T::try_from(number).ok().filter(|it| range.contains(it));
+        let found = T::try_from(number).ok().filter(|number| range.contains(number));
         if found.is_none() {
             let (least, most) = range.into_inner();
             self.mistake(key, format!("{number} is not between {least} and {most}"));

@@ -37,7 +37,8 @@ impl TokenHash {
 pub(crate) fn read_token_file(path: &Path) -> Result<Vec<TokenHash>, Vec<String>> {
     let text = fs::read_to_string(path)
         .map_err(|error| vec![format!("cannot read {}: {error}", path.display())])?;
-    let (mut hashes, mut problems) = (Vec::new(), Vec::new());
+    let mut hashes = Vec::new();
+    let mut problems = Vec::new();
     for (number, line) in (1..).zip(text.lines().map(str::trim)) {
         if line.is_empty() || line.starts_with('#') {
             continue;

@@ -58,12 +58,14 @@ impl NodeConfig {
             data_dir,
             listen,
             admin_listen: Some(admin_listen),
-            tls: root.section("tls").and_then(|it| tls(it, false)),
+            tls: root.section("tls").and_then(|section| tls(section, false)),
             issuers: root.sections("issuers").into_iter().filter_map(issuer).collect(),
             api_tokens: api_tokens(root, base),
             origins: root.section("origins").map(origins::read),
             on_demand: root.section("on_demand").map(on_demand::read).unwrap_or_default(),
-            web_server: root.section("web_server").and_then(|it| web_server::read(it, base)),
+            web_server: root
+                .section("web_server")
+                .and_then(|section| web_server::read(section, base)),
             cut_segments: root.flag("cut_segments"),
             stun_uris: stun_uris(root),
             stun: root.section("stun").map(stun::read),

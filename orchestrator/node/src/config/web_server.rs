@@ -25,17 +25,19 @@ pub struct WebServerConfig {
 }
 
 pub(super) fn read(mut section: Section<'_>, base: &Path) -> Option<WebServerConfig> {
-    let (url, listen) = (section.required_text("url"), section.required_text("listen"));
-    let url = url.and_then(|it| section.parse("url", &it, "a URL such as https://tv.example.org"));
+    let url = section.required_text("url");
+    let listen = section.required_text("listen");
+    let url =
+        url.and_then(|text| section.parse("url", &text, "a URL such as https://tv.example.org"));
     let listen =
-        listen.and_then(|it| section.parse("listen", &it, "an address such as 127.0.0.1:7312"));
+        listen.and_then(|text| section.parse("listen", &text, "an address such as 127.0.0.1:7312"));
     let upstream = section.text("upstream");
     let upstream = upstream
-        .and_then(|it| section.parse("upstream", &it, "a URL such as http://127.0.0.1:8080"));
+        .and_then(|text| section.parse("upstream", &text, "a URL such as http://127.0.0.1:8080"));
     let whole_folders = section.flag("whole_folders");
     let public = section.texts("public").into_iter();
-    let public = public.filter_map(|(key, it)| section.parse::<Url>(&key, &it, "a URL"));
+    let public = public.filter_map(|(key, text)| section.parse::<Url>(&key, &text, "a URL"));
     let public = public.map(String::from).collect();
-    let marks = section.text("marks").map(|it| base.join(it));
+    let marks = section.text("marks").map(|path| base.join(path));
     Some(WebServerConfig { url: url?, upstream, listen: listen?, whole_folders, public, marks })
 }

@@ -185,40 +185,40 @@ impl Accounts {
         // A record may have been created while its customer was being deleted.
         let customers = &stored.customers;
         let has_owner = |owner: Option<&str>| {
-            owner.is_none_or(|owner| customers.iter().any(|it| it.name == owner))
+            owner.is_none_or(|owner| customers.iter().any(|customer| customer.name == owner))
         };
-        stored.made.retain(|it| has_owner(it.owner()));
-        stored.issuers.retain(|it| has_owner(it.owner()));
-        stored.webhooks.retain(|it| has_owner(it.owner()));
-        stored.sites.retain(|it| has_owner(it.owner()));
+        stored.made.retain(|token| has_owner(token.owner()));
+        stored.issuers.retain(|issuer| has_owner(issuer.owner()));
+        stored.webhooks.retain(|webhook| has_owner(webhook.owner()));
+        stored.sites.retain(|sites| has_owner(sites.owner()));
         let tokens = ApiTokens::new(own, &stored.revoked, &stored.made);
         Self { stored, tokens }
     }
 
     /// Returns the customer with this name.
     pub fn customer(&self, name: &str) -> Option<&Customer> {
-        self.stored.customers.iter().find(|it| it.name == name)
+        self.stored.customers.iter().find(|customer| customer.name == name)
     }
 
     /// Returns the customer that a channel belongs to, if any.
     pub fn customer_of(&self, channel: &str) -> Option<&Customer> {
         let mut customers = self.stored.customers.iter();
-        customers.find(|it| channel.starts_with(&it.prefix))
+        customers.find(|customer| channel.starts_with(&customer.prefix))
     }
 
     /// Returns the sites of a customer, or those of the operator.
     pub fn sites(&self, owner: Option<&str>) -> Option<&SiteList> {
-        self.stored.sites.iter().find(|it| it.owner() == owner).map(|it| &it.list)
+        self.stored.sites.iter().find(|sites| sites.owner() == owner).map(|sites| &sites.list)
     }
 
     /// Returns the sites that apply to a channel.
     pub fn sites_of(&self, channel: &ChannelId) -> Option<&SiteList> {
-        self.sites(self.customer_of(channel.as_str()).map(|it| it.name.as_str()))
+        self.sites(self.customer_of(channel.as_str()).map(|customer| customer.name.as_str()))
     }
 
     /// Returns the id that the records of a channel's viewers get now.
     pub fn owner_id(&self, channel: &str) -> u64 {
-        self.customer_of(channel).and_then(|it| it.created_ms).unwrap_or(0)
+        self.customer_of(channel).and_then(|customer| customer.created_ms).unwrap_or(0)
     }
 
     /// Returns the issuers that may sign tokens for a channel, with their keys.
@@ -226,17 +226,20 @@ impl Accounts {
         &'a self,
         channel: &'a ChannelId,
     ) -> impl Iterator<Item = (&'a Issuer, VerifierKey)> {
-        let issuers = self.stored.issuers.iter().filter(|it| it.grant.reaches(channel));
-        issuers
-            .filter_map(|it| Some((it, VerifierKey::from_pem(it.public_key_pem.as_bytes()).ok()?)))
+        let issuers = self.stored.issuers.iter().filter(|issuer| issuer.grant.reaches(channel));
+        issuers.filter_map(|issuer| {
+            Some((issuer, VerifierKey::from_pem(issuer.public_key_pem.as_bytes()).ok()?))
+        })
     }
 
     /// Whether a token without a customer is limited to some channels, and another such token
     /// creates other channels.
     pub(crate) fn shares_cluster(&self, grant: &Grant) -> bool {
-        let is_limited = |it: &Grant| it.customer.is_none() && !it.channels.is_empty();
-        let is_other = |it: &Grant| {
-            is_limited(it) && it.can.contains(&Scope::ChannelsWrite) && !it.is_visible_to(grant)
+        let is_limited = |grant: &Grant| grant.customer.is_none() && !grant.channels.is_empty();
+        let is_other = |other: &Grant| {
+            is_limited(other)
+                && other.can.contains(&Scope::ChannelsWrite)
+                && !other.is_visible_to(grant)
         };
         is_limited(grant) && self.tokens.all().any(|token| is_other(&token.grant))
     }

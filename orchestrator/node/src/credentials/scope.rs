@@ -179,7 +179,7 @@ mod tests {
     fn no_token_grants_more_than_its_creator_has() {
         let grant = |can: &[Scope], channels: &[&str]| Grant {
             can: can.iter().copied().collect(),
-            channels: channels.iter().map(|it| (*it).to_owned()).collect(),
+            channels: channels.iter().map(|channel| (*channel).to_owned()).collect(),
             customer: None,
         };
         use Scope::{AuthWrite, ChannelsRead, TokensIssue};

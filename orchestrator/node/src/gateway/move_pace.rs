@@ -62,7 +62,9 @@ mod tests {
     /// each peer.
     fn worst(bound: u32, ticks_ms: &[u64], waiting: usize, choose: impl Fn(usize) -> u64) -> usize {
         let mut pace = MovePace::new(bound);
-        let (mut now, mut left, mut arrivals) = (0, waiting, Vec::new());
+        let mut now = 0;
+        let mut left = waiting;
+        let mut arrivals = Vec::new();
         for tick in ticks_ms.iter().cycle().take(4_000) {
             now += tick;
             let count = pace.available(Duration::from_millis(now)).min(left);

@@ -235,7 +235,7 @@ mod tests {
         let (sender, outgoing) = SessionSender::new(2);
         sender.shared.how.set(Closing::Now(Box::new(Status::permission_denied("")))).unwrap();
         drop(sender);
-        let codes: Vec<_> = outgoing.map(|it| it.unwrap_err().code()).collect().await;
+        let codes: Vec<_> = outgoing.map(|message| message.unwrap_err().code()).collect().await;
         assert_eq!(codes, [Code::PermissionDenied]);
     }
 

@@ -46,7 +46,7 @@ impl SignalForwarder {
         signal: ForwardedSignal<v1::Signal>,
     ) -> Result<(), ForwardedSignal<v1::Signal>> {
         let hop = self.ownership.next_hop(node);
-        let Some(room) = self.stream(hop).and_then(|it| it.try_reserve_owned().ok()) else {
+        let Some(room) = self.stream(hop).and_then(|stream| stream.try_reserve_owned().ok()) else {
             return Err(signal);
         };
         let destination = if hop == node { 0 } else { node.0 };

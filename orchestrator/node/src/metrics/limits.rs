@@ -21,8 +21,9 @@ static LAST: Mutex<BTreeMap<&str, (Instant, Instant)>> = Mutex::new(BTreeMap::ne
 /// Notes that a client has reached a limit. `docs/reference/security.md` lists their names.
 pub fn limit_reached(limit: &'static str, client: Option<IpAddr>) {
     counter!(REACHED, "limit" => limit).increment(1);
-    let (now, mut last) = (Instant::now(), lock(&LAST));
-    let logged = last.get(limit).map(|(_, logged)| *logged).filter(|it| now - *it < RECENT);
+    let now = Instant::now();
+    let mut last = lock(&LAST);
+    let logged = last.get(limit).map(|(_, logged)| *logged).filter(|logged| now - *logged < RECENT);
     last.insert(limit, (now, logged.unwrap_or(now)));
     drop(last);
     let from = client.map(tracing::field::display);

@@ -103,7 +103,8 @@ impl Schema {
         while let Some((number, value)) = next_field(&mut bytes) {
             let name = CURRENT.field(message, number)?.name();
             let known = self.field(message, number);
-            let Some(field) = known.filter(|it| !self.lacks_value(it.type_name(), value)) else {
+            let Some(field) = known.filter(|field| !self.lacks_value(field.type_name(), value))
+            else {
                 return Some(name.to_owned());
             };
             if let Some(inner) = self.unknown_field(field.type_name(), value) {
@@ -162,8 +163,8 @@ mod tests {
             (Some("0.4.0"), 3, None),
             (Some("0.30.0"), 3, None),
         ] {
-            let found =
-                OlderRelease::of(reported, format).and_then(|it| it.unknown_field(&request));
+            let found = OlderRelease::of(reported, format)
+                .and_then(|release| release.unknown_field(&request));
             assert_eq!(found.as_deref(), expected, "{reported:?} in format {format}");
         }
     }

@@ -118,8 +118,8 @@ impl Clustered {
         });
         let mut serving: Vec<_> = nodes
             .into_iter()
-            .filter(|it| !self.cluster.is_stopping(it.0.0))
-            .map(|it| it.1)
+            .filter(|node| !self.cluster.is_stopping(node.0.0))
+            .map(|node| node.1)
             .collect();
         // Gateways behind a load balancer share an address.
         serving.dedup();
@@ -193,13 +193,21 @@ impl Ownership for Clustered {
     }
 
     fn older_release(&self, node: NodeId) -> Option<&'static OlderRelease> {
-        let format =
-            self.cluster.meta().read(|_, state| state.cluster().map_or(0, |it| it.version));
+        let format = self
+            .cluster
+            .meta()
+            .read(|_, state| state.cluster().map_or(0, |cluster| cluster.version));
         let neighbours = self.cluster.neighbours();
         let neighbours = neighbours.borrow();
         // A node that was out of reach may have been rolled back since its last report.
-        let status = neighbours.get(&node.0).filter(|it| it.reachable).map(|it| &it.status);
-        OlderRelease::of(status.map(|it| it.release.as_str()).filter(|it| !it.is_empty()), format)
+        let status = neighbours
+            .get(&node.0)
+            .filter(|neighbour| neighbour.reachable)
+            .map(|neighbour| &neighbour.status);
+        OlderRelease::of(
+            status.map(|status| status.release.as_str()).filter(|release| !release.is_empty()),
+            format,
+        )
     }
 
     fn is_gateway(&self) -> bool {
@@ -214,7 +222,8 @@ impl Ownership for Clustered {
             let version = state.cluster().map(|cluster| cluster.version);
             version.filter(|version| *version >= PROGRAMS_FORMAT)?;
             let there = |node: &NodeId| {
-                *node == this || neighbours.get(&node.0).is_some_and(|it| it.reachable)
+                *node == this
+                    || neighbours.get(&node.0).is_some_and(|neighbour| neighbour.reachable)
             };
             let voters = state.nodes().iter().filter(|(_, record)| !is_gateway(record));
             Some(voters.map(|(node, _)| *node).filter(there).collect())

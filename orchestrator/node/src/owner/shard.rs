@@ -107,7 +107,7 @@ impl ShardOwner {
                     Ok(()) => shard.lead(*leading.borrow_and_update()),
                     Err(_) => return,
                 },
-                Some(()) = OptionFuture::from(senders.as_ref().map(|it| it.failed.notified())) => {
+                Some(()) = OptionFuture::from(senders.as_ref().map(|senders| senders.failed.notified())) => {
                     tracing::warn!(shard = self.shard.0, "the log has not stored a decision: this node rebuilds the shard's cells");
                     shard.failed()
                 }
@@ -137,7 +137,11 @@ impl ShardOwner {
             let mut inner = lock(&self.inner);
             inner.running =
                 Some(Running { term, senders: Arc::clone(&senders), actors: BTreeMap::new() });
-            inner.cells.iter().filter_map(|(id, it)| Some((id.clone(), it.upgrade()?))).collect()
+            inner
+                .cells
+                .iter()
+                .filter_map(|(id, cell)| Some((id.clone(), cell.upgrade()?)))
+                .collect()
         };
         for (cell, channel) in cells {
             self.start(cell, channel);

@@ -30,7 +30,9 @@ fn records<'a>(
     kind: &'a str,
 ) -> impl Iterator<Item = (&'a String, &'a Sealed)> {
     let from = state.secrets().range(format!("{kind} ")..);
-    from.take_while(move |(name, _)| name.strip_prefix(kind).is_some_and(|it| it.starts_with(' ')))
+    from.take_while(move |(name, _)| {
+        name.strip_prefix(kind).is_some_and(|rest| rest.starts_with(' '))
+    })
 }
 
 impl Registry {
@@ -69,13 +71,13 @@ impl Registry {
         let mut known = crate::lock(&self.sealed_accounts);
         let (newest, changed) = self.cluster.meta().read(|_, state| {
             let now = KINDS.iter().flat_map(|kind| records(state, kind));
-            let before = known.iter().flatten().map(|it| (&it.0, &it.1));
+            let before = known.iter().flatten().map(|record| (&record.0, &record.1));
             let changed = (known.is_none() || before.ne(now)).then(|| state.clone());
             (state.events().newest(), changed)
         });
         if let Some(state) = changed {
             let now = KINDS.iter().flat_map(|kind| records(&state, kind));
-            *known = Some(now.map(|it| (it.0.clone(), it.1.clone())).collect());
+            *known = Some(now.map(|record| (record.0.clone(), record.1.clone())).collect());
             let accounts = Accounts::new(&self.own_tokens, self.open_accounts(&state));
             self.accounts.send_replace(Arc::new(accounts));
         }
@@ -177,12 +179,12 @@ impl Registry {
 
     /// Returns the operations that add a backup's accounts to the cluster's state.
     pub(super) fn account_ops(&self, stored: &StoredAccounts) -> Result<Vec<MetaOp>, RecordError> {
-        let ops = (stored.customers.iter().map(|it| self.account_op(it)))
-            .chain(stored.made.iter().map(|it| self.account_op(it)))
-            .chain(stored.revoked.iter().map(|it| self.revoked_op(it)))
-            .chain(stored.issuers.iter().map(|it| self.account_op(it)))
-            .chain(stored.sites.iter().map(|it| self.account_op(it)))
-            .chain(stored.webhooks.iter().map(|it| self.account_op(it)));
+        let ops = (stored.customers.iter().map(|customer| self.account_op(customer)))
+            .chain(stored.made.iter().map(|token| self.account_op(token)))
+            .chain(stored.revoked.iter().map(|token| self.revoked_op(token)))
+            .chain(stored.issuers.iter().map(|issuer| self.account_op(issuer)))
+            .chain(stored.sites.iter().map(|sites| self.account_op(sites)))
+            .chain(stored.webhooks.iter().map(|webhook| self.account_op(webhook)));
         ops.collect()
     }
 

@@ -177,7 +177,9 @@ impl Registry {
         let meta = self.current_meta().await?;
         self.expect_restore(&meta)?;
         let here = self.group(shard)?.state().1;
-        let (mut reserve, mut make, mut activate) = (Vec::new(), Vec::new(), Vec::new());
+        let mut reserve = Vec::new();
+        let mut make = Vec::new();
+        let mut activate = Vec::new();
         for (stored, policy) in channels {
             let channel = stored.record.id.clone();
             if let Some(known) = here.channel(&channel) {
@@ -245,12 +247,13 @@ impl Backup {
         let first = self.registry.seal_part(&keys).map(|sealed| (sealed, 0));
         // A list of sites can be large, so each has a part of its own.
         let sites = std::mem::take(&mut self.accounts.sites).into_iter();
-        let sites = sites.map(|it| StoredAccounts { sites: vec![it], ..StoredAccounts::default() });
+        let sites =
+            sites.map(|list| StoredAccounts { sites: vec![list], ..StoredAccounts::default() });
         let accounts = std::iter::once(self.accounts)
             .chain(sites)
-            .filter(|it| *it != StoredAccounts::default());
+            .filter(|part| *part != StoredAccounts::default());
         let registry = Arc::clone(&self.registry);
-        let tokens = accounts.map(move |it| Ok((registry.seal_part(&Part::ApiTokens(it))?, 0)));
+        let tokens = accounts.map(move |part| Ok((registry.seal_part(&Part::ApiTokens(part))?, 0)));
         let registry = self.registry;
         let rest = self.shards.into_iter().flat_map(move |shard| {
             let mut after = None;
@@ -265,11 +268,12 @@ impl Registry {
     /// Returns a part with the next channels of a shard, in the order of their ids. It begins after
     /// `after`, and moves `after` to the last channel that it contains.
     fn next_part(&self, shard: &ShardState, after: &mut Option<ChannelId>) -> Option<SealedPart> {
-        let (mut channels, mut bytes) = (Vec::new(), 0);
+        let mut channels = Vec::new();
+        let mut bytes = 0;
         let before = after.clone();
         let rest = shard
             .active_channels()
-            .skip_while(|(id, _)| before.as_ref().is_some_and(|it| *id <= it));
+            .skip_while(|(id, _)| before.as_ref().is_some_and(|last| *id <= last));
         for (id, channel) in rest {
             let record = ChannelRecord::open(id.clone(), channel.settings.clone(), &self.sealer);
             let state = signer_state_in(&channel.signer_state);

@@ -33,7 +33,8 @@ impl CellStates<'_> {
     /// # Errors
     /// Returns an error when this node does not lead the channel's shard, or the list has changed.
     pub(crate) async fn set_table(&self, cells: CellTable) -> Result<(), RegistryError> {
-        let (channel, incarnation) = (self.channel.clone(), self.incarnation);
+        let channel = self.channel.clone();
+        let incarnation = self.incarnation;
         let set = ShardOp::set_cells(channel, incarnation, cells);
         Ok(self.registry.cluster.change_shard(self.home, vec![set]).await?)
     }
@@ -73,7 +74,9 @@ impl Registry {
         let home = |meta: MetaState| meta.channels().get(&cell.channel).map(|known| known.shard);
         if let Some(home) = home(self.current_meta().await?) {
             let state = self.cluster.current_shard(self.group(home)?).await?;
-            if state.channel(&cell.channel).is_some_and(|it| it.has_cell(cell.number, incarnation))
+            if state
+                .channel(&cell.channel)
+                .is_some_and(|channel| channel.has_cell(cell.number, incarnation))
             {
                 return Ok(());
             }

@@ -124,9 +124,10 @@ impl Registry {
             return Vec::new();
         };
         group.read(|_, state| {
-            let divided = state.active_channels().filter(|(_, it)| it.cells.revision > 0);
-            let tables = divided
-                .map(|(id, it)| (id.clone(), it.settings.incarnation, Arc::clone(&it.cells)));
+            let divided = state.active_channels().filter(|(_, channel)| channel.cells.revision > 0);
+            let tables = divided.map(|(id, channel)| {
+                (id.clone(), channel.settings.incarnation, Arc::clone(&channel.cells))
+            });
             tables.collect()
         })
     }
@@ -177,7 +178,8 @@ impl Registry {
         id: &ChannelId,
         meta: &MetaState,
     ) -> Result<Vec<ChannelStep>, RegistryError> {
-        let Some(known) = meta.channels().get(id).filter(|it| it.phase != ChannelPhase::Deleting)
+        let Some(known) =
+            meta.channels().get(id).filter(|record| record.phase != ChannelPhase::Deleting)
         else {
             return Ok(Vec::new());
         };
@@ -199,9 +201,9 @@ impl Registry {
     ) -> Result<Vec<Quota>, RegistryError> {
         self.refresh();
         let accounts = self.accounts();
-        let of_customer = accounts
-            .customer_of(id.as_str())
-            .map(|it| (Some(&it.name), &*it.prefix, it.max_channels.into()));
+        let of_customer = accounts.customer_of(id.as_str()).map(|customer| {
+            (Some(&customer.name), &*customer.prefix, customer.max_channels.into())
+        });
         let quota = |(customer, prefix, channels): (Option<&String>, &str, u64)| {
             if meta.count_channels(prefix) >= channels {
                 return Err(RegistryError::TooManyChannels(customer.cloned(), channels));
@@ -256,9 +258,10 @@ impl Registry {
             return Ok(());
         }
         // The shard's next leader takes the other steps.
-        let (meta, mut applied) = (self.cluster.meta(), self.cluster.meta().applied());
+        let meta = self.cluster.meta();
+        let mut applied = self.cluster.meta().applied();
         let is_listed = |state: &MetaState| {
-            state.channels().get(channel).is_some_and(|it| it.incarnation == incarnation)
+            state.channels().get(channel).is_some_and(|record| record.incarnation == incarnation)
         };
         let gone = async {
             while meta.read(|_, state| is_listed(state)) {
@@ -278,8 +281,9 @@ impl Registry {
     pub fn unfinished(&self, shard: ShardId) -> BTreeSet<u64> {
         self.cluster.meta().read(|_, state| {
             let records = state.channels().values();
-            let open = records.filter(|it| it.shard == shard && it.phase != ChannelPhase::Active);
-            open.map(|it| it.incarnation).collect()
+            let open = records
+                .filter(|record| record.shard == shard && record.phase != ChannelPhase::Active);
+            open.map(|record| record.incarnation).collect()
         })
     }
 

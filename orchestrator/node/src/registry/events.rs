@@ -119,7 +119,8 @@ impl Registry {
     /// Returns up to `count` events after a number, as `Event::seen_by` selects them.
     pub fn events(&self, after: u64, count: usize, grant: &Grant, types: &[String]) -> EventPage {
         let log = self.cluster.meta().read(|_, state| state.events().clone());
-        let (mut events, mut position) = (Vec::new(), after);
+        let mut events = Vec::new();
+        let mut position = after;
         for (number, content) in log.after(after).take(MAX_EXAMINED) {
             let event = serde_json::from_slice(content).ok();
             events.extend(event.and_then(|event| Event { number, ..event }.seen_by(grant, types)));
@@ -141,10 +142,12 @@ impl Registry {
     pub fn creation_of(&self, customer: &str, after: u64) -> Option<Event> {
         let log = self.cluster.meta().read(|_, state| state.events().clone());
         // Parsing all events would take a hundred times as long.
-        let creations =
-            log.after(after).filter(|(_, it)| it.starts_with(br#"{"kind":"customer.created""#));
-        let events = creations
-            .filter_map(|(number, it)| Some(Event { number, ..serde_json::from_slice(it).ok()? }));
+        let creations = log
+            .after(after)
+            .filter(|(_, bytes)| bytes.starts_with(br#"{"kind":"customer.created""#));
+        let events = creations.filter_map(|(number, bytes)| {
+            Some(Event { number, ..serde_json::from_slice(bytes).ok()? })
+        });
         events.filter(|event| event.customer == customer).last()
     }
 

@@ -190,7 +190,7 @@ impl ChannelRecord {
     /// Returns an etag that tells the nodes of a change, and is the same for callers.
     pub(crate) fn next_revision(&self) -> String {
         let revision: u64 =
-            self.etag.split(REVISION).nth(1).and_then(|it| it.parse().ok()).unwrap_or(0);
+            self.etag.split(REVISION).nth(1).and_then(|number| number.parse().ok()).unwrap_or(0);
         format!("{}{REVISION}{}", public_etag(&self.etag), revision.wrapping_add(1))
     }
 
@@ -282,13 +282,14 @@ impl ChannelRecord {
     /// Whether a viewer in a browser belongs into the trees now. An experiment keeps it out only if
     /// it `is_measured` there too.
     pub fn has_browser(&self, peer: PeerId, is_measured: bool, now: i64) -> bool {
-        let is_control = is_measured && self.experiment.is_some_and(|it| it.excludes(peer.0, now));
+        let is_control = is_measured
+            && self.experiment.is_some_and(|experiment| experiment.excludes(peer.0, now));
         self.policy.rolls_out_to(peer) && !is_control
     }
 
     /// Whether browsers may join that are not in the trees yet.
     pub fn takes_new_browsers(&self) -> bool {
-        !self.experiment.is_some_and(|it| it.trees_off)
+        !self.experiment.is_some_and(|experiment| experiment.trees_off)
     }
 
     /// Returns the origin's address and the headers to send to it.

@@ -158,9 +158,10 @@ impl super::ChannelRecord {
         if earlier {
             return Err(AccessError::EarlierChannel);
         }
-        let password = claims.id.strip_prefix(EXPIRES).and_then(|it| it.split_once(PASSWORD));
+        let password = claims.id.strip_prefix(EXPIRES).and_then(|rest| rest.split_once(PASSWORD));
         let current = self.labels.get(espalier_settings::PASSWORD_LABEL).map(String::as_str);
-        let is_outdated = !self.policy.public() && password.is_some_and(|it| Some(it.1) != current);
+        let is_outdated =
+            !self.policy.public() && password.is_some_and(|parts| Some(parts.1) != current);
         match is_outdated || self.refusals.refuse(&claims.id, peer) {
             true => Err(AccessError::Removed),
             false => Ok(()),
@@ -175,7 +176,8 @@ mod tests {
     #[test]
     fn refusals_expire() {
         let mut refusals = Refusals::default();
-        let (token, peer) = (Refused::Token("a".to_owned()), PeerId(7));
+        let token = Refused::Token("a".to_owned());
+        let peer = PeerId(7);
         assert!(refusals.add_until(token, now() + 60) && refusals.refuse("a", None));
         assert!(!refusals.refuse("b", Some(peer)));
         assert!(refusals.add_until(Refused::Peer(peer), now()) && refusals.refuse("b", Some(peer)));

@@ -129,7 +129,8 @@ impl Admission {
     async fn admit<S: Incoming>(&self, incoming: &mut S) -> Result<Admitted, Status> {
         let mut open = first_message(incoming).await?;
         let node = &self.node;
-        let (parts, is_measured) = (core::mem::take(&mut open.parts), open.measured);
+        let parts = core::mem::take(&mut open.parts);
+        let is_measured = open.measured;
         let is_optional = open.app || self.attached.is_some();
         // The token is checked first, so that a caller without a valid one learns nothing about the
         // channel.
@@ -227,7 +228,7 @@ impl Admission {
         let access = &self.node.access;
         let accounts = access.registry.accounts();
         let customer = accounts.customer_of(channel.as_str());
-        customer.map(|it| CountedViewer::new(&access.cluster, it, returns)).transpose()
+        customer.map(|customer| CountedViewer::new(&access.cluster, customer, returns)).transpose()
     }
 
     /// Checks that the channel accepts the peer, and applies the channel's settings to what the peer
@@ -238,7 +239,8 @@ impl Admission {
         claims: &Claims,
         opened: &mut SessionOpened,
     ) -> Result<(), Status> {
-        let (record, peer) = (channel.record.borrow(), opened.peer);
+        let record = channel.record.borrow();
+        let peer = opened.peer;
         record.admit(claims, Some(peer))?;
         if demote_relay(opened, claims.relay, record.policy.learn_upload()) {
             tracing::debug!(channel = %channel.id, %peer, "a peer without a relay token becomes a contributor");

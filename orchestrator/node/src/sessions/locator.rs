@@ -32,12 +32,12 @@ impl Locator {
     /// Creates a locator. All nodes of the cluster must use the same key, because they must give
     /// peers behind one public address the same id.
     pub fn new(config: LocalityConfig, key: [u8; 32]) -> Self {
-        if config.countries.as_ref().is_some_and(|it| !it.has_countries()) {
+        if config.countries.as_ref().is_some_and(|database| !database.has_countries()) {
             tracing::warn!(
                 "`locality.country_database` has no countries in a known layout: use a file such as GeoLite2-Country"
             );
         }
-        if config.systems.as_ref().is_some_and(|it| !it.has_systems()) {
+        if config.systems.as_ref().is_some_and(|database| !database.has_systems()) {
             tracing::warn!(
                 "`locality.asn_database` has no providers in a known layout: use a file such as GeoLite2-ASN"
             );
@@ -75,11 +75,11 @@ impl Locator {
         };
         let rules =
             [SiteTable::new(sites).find(client).copied(), self.own(client)].into_iter().flatten();
-        let region = rules.clone().map(|rule| rule.region).find(|it| *it != 0);
+        let region = rules.clone().map(|rule| rule.region).find(|region| *region != 0);
         Locality {
             lan: self.lan(client),
             site: rules.clone().next().map_or(0, |rule| rule.site),
-            asn: self.config.systems.as_ref().map_or(0, |it| it.system(client)),
+            asn: self.config.systems.as_ref().map_or(0, |database| database.system(client)),
             region: region.unwrap_or_else(|| self.country(client)),
             measured: false,
         }
@@ -97,7 +97,7 @@ impl Locator {
     /// Returns the country of an address in the database; 0 if it has none.
     pub fn country(&self, client: IpAddr) -> u16 {
         let countries = self.config.countries.as_ref();
-        countries.map_or(0, |it| it.country(client))
+        countries.map_or(0, |database| database.country(client))
     }
 
     /// Returns a keyed hash of the address. Without the key it cannot be reversed, even though
@@ -121,7 +121,10 @@ impl Locator {
 /// Parses an entry of `x-forwarded-for`. Some proxies add a port or brackets.
 fn address_in(hop: &str) -> Option<IpAddr> {
     let hop = hop.trim_matches([' ', '\t', '"']);
-    hop.trim_matches(['[', ']']).parse().or_else(|_| hop.parse().map(|it: SocketAddr| it.ip())).ok()
+    hop.trim_matches(['[', ']'])
+        .parse()
+        .or_else(|_| hop.parse().map(|address: SocketAddr| address.ip()))
+        .ok()
 }
 
 #[cfg(test)]

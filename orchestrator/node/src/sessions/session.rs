@@ -185,7 +185,8 @@ impl Session {
     /// Updates the peer's location if this is the answer to its last assignment.
     fn place_by_round_trip(&mut self, generation: &Generation) -> Result<(), SessionError> {
         let took = self.sender.round_trip().acknowledged(generation);
-        let (here, locality) = (self.node.locator.region(), &mut self.profile.locality);
+        let here = self.node.locator.region();
+        let locality = &mut self.profile.locality;
         if took.is_some_and(|took| locate_by_round_trip(locality, here, took)) {
             self.guard.update(PeerUpdate::Profile(self.profile))?;
         }
@@ -197,11 +198,12 @@ impl Session {
         let to = faults.parse("signal.peer", &signal.peer);
         check_signal(&mut faults, &signal);
         let to = faults.result(to).map_err(SessionError::Invalid)?;
-        let from =
-            self.guest.map_or(Sender::Peer(self.guard.peer), |it| Sender::Guests(it.network()));
+        let from = self
+            .guest
+            .map_or(Sender::Peer(self.guard.peer), |guest| Sender::Guests(guest.network()));
         match self.node.signals.admit(from, to, &signal) {
             true => self.guard.signal(to, signal),
-            false => metrics::limit_reached("signals", self.guest.and_then(|it| it.0)),
+            false => metrics::limit_reached("signals", self.guest.and_then(|guest| guest.0)),
         }
         Ok(())
     }

@@ -40,7 +40,8 @@ impl SiteWatch {
 
     fn find(&self) -> Option<SiteSubnet> {
         let accounts = self.accounts.borrow();
-        let (list, seen) = (accounts.sites_of(&self.channel)?, self.seen?.to_canonical());
+        let list = accounts.sites_of(&self.channel)?;
+        let seen = self.seen?.to_canonical();
         let found = list.find(seen, self.local_ipv4.into());
         let is_unknown =
             self.local_ipv4 == 0 && !self.allows_unknown && needs_local_address(list, seen, found);
@@ -71,9 +72,11 @@ impl SiteWatch {
 
 /// Whether a local address could give another site or mode than was `found` without it.
 pub fn needs_local_address(list: &SiteList, seen: IpAddr, found: Option<SiteSubnet>) -> bool {
-    let found = found.and_then(|it| Some((list.name(it.site)?, it.mode)));
+    let found = found.and_then(|subnet| Some((list.name(subnet.site)?, subnet.mode)));
     // No NAT hides a listed IPv6 address.
     (seen.is_ipv4() || found.is_none())
-        && list.exits().any(|it| it.contains(&seen))
-        && list.subnets().any(|(it, site, mode)| it.addr().is_ipv4() && found != Some((site, mode)))
+        && list.exits().any(|exit| exit.contains(&seen))
+        && list
+            .subnets()
+            .any(|(subnet, site, mode)| subnet.addr().is_ipv4() && found != Some((site, mode)))
 }

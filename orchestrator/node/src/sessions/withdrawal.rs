@@ -53,9 +53,10 @@ impl Admission {
             };
             while !refuses(&record.borrow_and_update()) {
                 let experiment = record.borrow().experiment;
-                let period = experiment.and_then(|it| it.next_period(unix_ms())).map(|at| {
-                    Box::pin(tokio::time::sleep(Duration::from_millis(at.abs_diff(unix_ms()))))
-                });
+                let period =
+                    experiment.and_then(|experiment| experiment.next_period(unix_ms())).map(|at| {
+                        Box::pin(tokio::time::sleep(Duration::from_millis(at.abs_diff(unix_ms()))))
+                    });
                 tokio::select! {
                     changed = record.changed() => changed.ok()?,
                     Some(()) = OptionFuture::from(period) => {}
@@ -124,7 +125,8 @@ impl Admission {
             let token = Refused::TokenOf(peer, token.to_owned());
             return Ok(node.directory.revoke(&channel.id, token).await?);
         }
-        let transport = owner.and_then(|it| ownership.transport(it)).ok_or(HandleError::NoOwner)?;
+        let transport =
+            owner.and_then(|owner| ownership.transport(owner)).ok_or(HandleError::NoOwner)?;
         let message = v1::RevokeViewerTokenRequest {
             channel: format!("channels/{}", channel.id),
             token_id: token.to_owned(),

@@ -174,7 +174,7 @@ impl From<RegistryError> for Status {
             RegistryError::NoMajority => ClusterError::from(MetaError::Unavailable).into(),
             RegistryError::TooManyChannels(customer, limit) => {
                 let owner =
-                    customer.map_or("the cluster".to_owned(), |it| format!("customer {it}"));
+                    customer.map_or("the cluster".to_owned(), |name| format!("customer {name}"));
                 let message = format!("{owner} has reached its limit of {limit} channels");
                 quota("channels", message, limit)
             }
@@ -232,7 +232,8 @@ pub fn overloaded() -> Status {
 
 /// Returns DEADLINE_EXCEEDED for a call that took too long.
 pub fn timed_out() -> Status {
-    let (message, soon) = ("the node took too long to answer", Duration::from_secs(1));
+    let message = "the node took too long to answer";
+    let soon = Duration::from_secs(1);
     later(Code::DeadlineExceeded, message, "TIMEOUT", soon)
 }
 

@@ -26,8 +26,11 @@ pub struct PolicyError {
 
 impl fmt::Display for PolicyError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mistakes: Vec<_> =
-            self.mistakes.iter().map(|it| format!("{} {}", it.key, it.problem)).collect();
+        let mistakes: Vec<_> = self
+            .mistakes
+            .iter()
+            .map(|mistake| format!("{} {}", mistake.key, mistake.problem))
+            .collect();
         write!(f, "the policy has mistakes: {}", mistakes.join("; "))
     }
 }

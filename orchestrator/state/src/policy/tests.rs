@@ -115,7 +115,8 @@ fn a_rollout_keeps_its_viewers_when_it_grows() {
         let peers = (0..1000_u64).map(|n| n.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         peers.filter(|peer| draft.rolls_out_to(PeerId(*peer))).collect()
     };
-    let (tenth, half) = (members(Some(10)), members(Some(50)));
+    let tenth = members(Some(10));
+    let half = members(Some(50));
     assert!((60..140).contains(&tenth.len()), "{}", tenth.len());
     assert!(tenth.iter().all(|peer| half.contains(peer)));
     let sizes = [Some(0), Some(100), None].map(|percent| members(percent).len());

@@ -215,7 +215,8 @@ async fn an_agent_announces_its_shutdown_and_closes_everything() {
     let origin = Origin::start().await;
     let node = Node::start(&origin).await;
     let (root, child) = root_and_child(&node).await;
-    let (child_id, address) = (child.id.clone(), child.agent.local_address().unwrap());
+    let child_id = child.id.clone();
+    let address = child.agent.local_address().unwrap();
     child.agent.shutdown().await;
     node.hears(&child_id, "Leave", |kind| matches!(kind, Kind::Leave(_))).await;
     node.hears(&root.id, "the root hears Bye", |kind| {
@@ -231,8 +232,8 @@ async fn a_viewer_with_a_regional_address_gets_its_own_programme() {
     let origin = Origin::start().await;
     let node = Node::start(&origin).await;
     let own = origin.uri.replace("live.m3u8", "north/live.m3u8");
-    let (root, child) =
-        (Peer::start(&node).await, Peer::start_on(&Handle::current(), &node, Some(own)).await);
+    let root = Peer::start(&node).await;
+    let child = Peer::start_on(&Handle::current(), &node, Some(own)).await;
     node.assign(&root.id, None, &[&child.id]);
     node.assign(&child.id, Some(&root.id), &[]);
     wait_for("a segment comes from the parent", || async { child.taken_from_parent().await.pop() })
@@ -242,7 +243,7 @@ async fn a_viewer_with_a_regional_address_gets_its_own_programme() {
         assert!(played == origin.regional(sequence), "segment {sequence}");
         None::<()>
     });
-    let is_marked = |kind: &Kind| matches!(kind, Kind::Report(it) if it.marked_per_viewer);
+    let is_marked = |kind: &Kind| matches!(kind, Kind::Report(report) if report.marked_per_viewer);
     tokio::select! {
         () = player => {}
         () = node.hears(&child.id, "the viewer reports its marks", is_marked) => {}
@@ -252,8 +253,8 @@ async fn a_viewer_with_a_regional_address_gets_its_own_programme() {
 #[tokio::test]
 async fn a_relay_serves_no_player() {
     let node = Node::start(&Origin::start().await).await;
-    let relay = Peer::configured(&Handle::current(), &node, |it| {
-        it.role = espalier_peer_core::PeerRole::Relay
+    let relay = Peer::configured(&Handle::current(), &node, |config| {
+        config.role = espalier_peer_core::PeerRole::Relay
     })
     .await;
     assert_eq!(relay.stats().await["role"], "relay");

@@ -75,7 +75,7 @@ impl Fault {
             | Self::Reloads => return,
         };
         let snapshot = world.network.node(peer).engine.snapshot(world.network.now);
-        for neighbour in snapshot.tracks.iter().filter_map(|it| it.source?.peer()) {
+        for neighbour in snapshot.tracks.iter().filter_map(|track| track.source?.peer()) {
             world.report(peer, CellEvent::Link(LinkReport { peer, neighbour, state }));
         }
     }

@@ -38,7 +38,8 @@ pub(crate) struct Visit {
 
 /// Draws all visits.
 pub(super) fn draw_visits(scene: &Scene, seed: &SimRng) -> BTreeMap<PeerId, Visit> {
-    let (mut rng, end) = (seed.stream("visits", 0), Duration::from_secs(scene.seconds));
+    let mut rng = seed.stream("visits", 0);
+    let end = Duration::from_secs(scene.seconds);
     let mut visits = Vec::new();
     for mut visit in homes(scene, seed) {
         // Whoever leaves is followed by a viewer of the same kind in another home.
@@ -120,7 +121,8 @@ fn homes(scene: &Scene, seed: &SimRng) -> Vec<Visit> {
         }
     };
     let mut homes: Vec<_> = (0..scene.homes).map(home).collect();
-    let able = homes.iter_mut().filter(|it| !it.is_telephone && it.nat == NatClass::PortRestricted);
+    let able =
+        homes.iter_mut().filter(|home| !home.is_telephone && home.nat == NatClass::PortRestricted);
     for home in able.take(scene.homes / 10).filter(|_| scene.has(Ingredient::MappedPorts)) {
         (home.nat, home.maps_port) = (NatClass::Open, true);
     }
@@ -137,8 +139,8 @@ fn faulty_guests(scene: &Scene, seed: &SimRng) -> Vec<Visit> {
     for ((network, home), (_, in_turn)) in (0..).zip(homes).zip(Fault::ALL.into_iter().cycle()) {
         let fault = fault.unwrap_or(in_turn);
         let stay = if fault == Fault::Reloads { Fault::RELOADS_AFTER } else { home.end };
-        let starts = std::iter::successors(Some(home.start), |it| Some(*it + stay));
-        visits.extend(starts.take_while(|it| *it < home.end).map(|start| Visit {
+        let starts = std::iter::successors(Some(home.start), |start| Some(*start + stay));
+        visits.extend(starts.take_while(|start| *start < home.end).map(|start| Visit {
             start,
             end: home.end.min(start + stay),
             vanishes: true,
@@ -170,8 +172,9 @@ pub fn home_uplink(quantile: f64) -> f64 {
 /// and nobody starts from the CDN. Wi-Fi limits an uplink to its median rate. Offices and IPv6 are ignored.
 pub(super) fn most_fed(viewers: &[&Visit], stream_bps: u64) -> f64 {
     // The children of each rank can reach the parents of this and all lower ranks.
-    let (mut children, mut copies) = ([0.0_f64; 4], [0.0; 4]);
-    for visit in viewers.iter().filter(|it| !it.refuses) {
+    let mut children = [0.0_f64; 4];
+    let mut copies = [0.0; 4];
+    for visit in viewers.iter().filter(|visit| !visit.refuses) {
         let (as_child, as_parent) = match visit.nat {
             NatClass::NoUdp => (0, None),
             NatClass::Symmetric => (1, Some(3)),
@@ -184,7 +187,8 @@ pub(super) fn most_fed(viewers: &[&Visit], stream_bps: u64) -> f64 {
             copies[rank] += upload as f64 / stream_bps as f64 / 1.1;
         }
     }
-    let (mut fed, mut sent) = (0.0, 0.0);
+    let mut fed = 0.0;
+    let mut sent = 0.0;
     // One viewer needs the CDN.
     children[2] -= 1.0;
     for (children, copies) in children.into_iter().zip(copies) {
@@ -201,13 +205,13 @@ impl Visit {
         if both[0].office.is_some() && both[0].office == both[1].office {
             return Some(MS / 2);
         }
-        if both.iter().any(|it| matches!(it.faulty, Some((_, Fault::Unreachable)))) {
+        if both.iter().any(|visit| matches!(visit.faulty, Some((_, Fault::Unreachable)))) {
             return None;
         }
-        let has = |nat| both.iter().any(|it| it.nat == nat);
+        let has = |nat| both.iter().any(|visit| visit.nat == nat);
         let passes = has(NatClass::Open) || !has(NatClass::Symmetric);
-        let connect = both.iter().any(|it| it.maps_port)
-            || !has(NatClass::NoUdp) && (passes || both.iter().all(|it| it.has_ipv6));
+        let connect = both.iter().any(|visit| visit.maps_port)
+            || !has(NatClass::NoUdp) && (passes || both.iter().all(|visit| visit.has_ipv6));
         connect.then(|| both[0].line.delay + both[1].line.delay)
     }
 }

@@ -28,8 +28,10 @@ impl Scene {
     pub fn random(seed: u64) -> Self {
         let mut rng = SimRng::new(seed).stream("scene", 0);
         let name = if rng.chance(300) { "half-refuse" } else { "thousand" };
-        let like =
-            scenes().into_iter().find(|it| it.name == name).expect("invariant: the scene exists");
+        let like = scenes()
+            .into_iter()
+            .find(|scene| scene.name == name)
+            .expect("invariant: the scene exists");
         let homes = usize::try_from(rng.range(12, 40)).unwrap_or(0);
         Self {
             homes,
@@ -45,12 +47,12 @@ impl Scene {
     #[must_use]
     pub fn visits(&self, seed: u64) -> Vec<RecordedVisit> {
         let visits = draw_visits(self, &SimRng::new(seed)).into_values();
-        let recorded = visits.map(|it| RecordedVisit {
-            time: it.start..it.end,
+        let recorded = visits.map(|visit| RecordedVisit {
+            time: visit.start..visit.end,
             stream_bps: self.stream_kbit * 1_000,
-            download_bps: it.line.down_bps,
-            refuses: it.refuses,
-            is_telephone: it.is_telephone,
+            download_bps: visit.line.down_bps,
+            refuses: visit.refuses,
+            is_telephone: visit.is_telephone,
         });
         recorded.collect()
     }

@@ -73,15 +73,18 @@ impl Scene {
         let after = run.until(self.seconds);
         let one_copy = self.stream_bps() * (self.seconds - self.steady) / 8;
         let offices = received.into_iter().zip(run.office_bytes());
-        let suspects = run.world.engine.suspects().into_iter().filter(|it| it.quarantined);
+        let suspects =
+            run.world.engine.suspects().into_iter().filter(|suspect| suspect.quarantined);
         let people = &run.world.network.ways.visits;
-        let present =
-            people.values().filter(|it| it.end.as_secs() == self.seconds && it.faulty.is_none());
+        let present = people
+            .values()
+            .filter(|visit| visit.end.as_secs() == self.seconds && visit.faulty.is_none());
         let present: Vec<_> = present.collect();
         let possible = most_fed(&present, self.stream_bps()) / present.len() as f64;
         Figures {
             steady_possible_bytes: whole(possible * (after.0 - before.0) as f64),
-            quarantined: suspects.filter(|it| people[&it.peer].faulty.is_none()).count() as u64,
+            quarantined: suspects.filter(|suspect| people[&suspect.peer].faulty.is_none()).count()
+                as u64,
             office_percents: offices
                 .map(|(before, after)| (after - before) * 100 / one_copy)
                 .collect(),
@@ -129,7 +132,8 @@ impl Scene {
         if self.has(Ingredient::Parts) {
             return Origin::new(bytes / 4, false).in_parts();
         }
-        let (mut rng, mut level) = (seed.stream("sizes", 0), 0.0);
+        let mut rng = seed.stream("sizes", 0);
+        let mut level = 0.0;
         let varying = if self.has(Ingredient::VariableRate) { self.seconds } else { 0 };
         // The logarithm of the size has a deviation of 0.3, and follows that of the segment before.
         let percents = (0..varying).map(|_| {
@@ -181,7 +185,8 @@ impl Run {
     }
 
     fn admit(&mut self, time: Duration) {
-        let (visits, since) = (self.world.network.ways.visits.iter(), time - STEP);
+        let visits = self.world.network.ways.visits.iter();
+        let since = time - STEP;
         let due = visits.filter(|(_, visit)| visit.start < time && visit.start >= since);
         for (id, visit) in due.map(|(id, visit)| (*id, *visit)).collect::<Vec<_>>() {
             let mut new = || self.world.network.lines().internet.add_line(visit.line);
@@ -219,7 +224,8 @@ impl Run {
     /// Measures what the others in the first viewer's home notice.
     fn measure_home(&mut self, time: Duration) {
         let Some(home) = self.viewers.first() else { return };
-        let (lines, now) = (self.world.network.lines(), BEGIN + time);
+        let lines = self.world.network.lines();
+        let now = BEGIN + time;
         let left_ms = (Duration::from_secs(self.scene.seconds) - time).as_millis();
         match (&mut self.upload, left_ms) {
             (None, 10_000) if self.scene.has(Ingredient::OwnUpload) => {

@@ -55,7 +55,8 @@ impl Screen {
 
     /// Chooses the rendition after a download at this rate.
     pub(super) fn adapt(&mut self, sample_bps: u64, top_bps: u64, levels: u32) {
-        let estimate = self.estimate_bps.map_or(sample_bps, |it| it.midpoint(sample_bps));
+        let estimate =
+            self.estimate_bps.map_or(sample_bps, |estimate| estimate.midpoint(sample_bps));
         let fits = |level: &u32| {
             top_bps >> level <= estimate * if *level < self.level { 70 } else { 95 } / 100
         };
@@ -113,7 +114,8 @@ mod tests {
 
     #[test]
     fn a_segment_that_comes_after_the_buffer_has_run_out_is_a_stall() {
-        let (mut screen, at) = (Screen::new(TARGET, 3), Duration::from_secs);
+        let mut screen = Screen::new(TARGET, 3);
+        let at = Duration::from_secs;
         screen.on_playlist(10, at(0));
         for (number, loaded) in [(8, 1), (9, 3), (10, 8)] {
             assert_eq!(screen.poll(), Some(number));

@@ -71,7 +71,8 @@ impl Viewer {
         world: &mut Planned,
     ) -> Self {
         let network = &mut world.network;
-        let (visit, now) = (network.ways.visits[&id], network.now);
+        let visit = network.ways.visits[&id];
+        let now = network.now;
         let behind = scene.behind.iter().cycle().nth(usize::try_from(id.0).unwrap_or(0));
         let screen = Screen::new(network.origin.interval(), *behind.unwrap_or(&3));
         let viewer = Self {
@@ -97,7 +98,9 @@ impl Viewer {
     }
 
     fn join(&mut self, scene: &Scene, world: &mut Planned) {
-        let (id, visit, network) = (self.id, self.visit, &mut world.network);
+        let id = self.id;
+        let visit = self.visit;
+        let network = &mut world.network;
         self.joined = Some(network.now);
         network.add_detached(id.0, OFFER, |config| {
             (config.upload_is_limited, config.verify) = (false, crate::payload::verify);
@@ -196,7 +199,8 @@ impl Viewer {
 
     /// Ends the visit now. A viewer who reloads the page comes back under a new id.
     fn give_up(&mut self, network: &mut Network, figures: &mut Figures) {
-        let (time, visits) = (network.now - BEGIN, &mut network.ways.visits);
+        let time = network.now - BEGIN;
+        let visits = &mut network.ways.visits;
         if self.rng.chance(500) {
             visits.insert(PeerId(visits.len() as u64 + 1), Visit { start: time, ..self.visit });
         }
@@ -206,7 +210,8 @@ impl Viewer {
     }
 
     fn report(&self, age_ms: u128, world: &mut Planned) {
-        let (peer, nat) = (self.id, self.visit.nat);
+        let peer = self.id;
+        let nat = self.visit.nat;
         // A peer without UDP waits for the answers of STUN until it gives up.
         if age_ms == if nat == NatClass::NoUdp { 3_700 } else { 200 } {
             world.report(peer, CellEvent::ProfileChanged { peer, profile: self.profile(nat) });
@@ -250,8 +255,8 @@ impl Viewer {
         if snapshot.counters.bytes_from_peers == 0 {
             return;
         }
-        let parents = snapshot.tracks.iter().filter_map(|it| it.source?.peer()).collect();
-        let stays = |it: &&PeerId| network.now < BEGIN + network.ways.visits[it].end;
+        let parents = snapshot.tracks.iter().filter_map(|track| track.source?.peer()).collect();
+        let stays = |parent: &&PeerId| network.now < BEGIN + network.ways.visits[parent].end;
         match &self.parents {
             Some(before) => {
                 figures.changes_of_parent +=
@@ -265,18 +270,19 @@ impl Viewer {
     /// Passes the player's request to the engine or to the CDN, as a front end does. Returns whether it has
     /// been answered.
     fn pass(&mut self, number: u64, network: &mut Network) -> bool {
-        let (now, id) = (network.now, FetchId(MASTER.0 + number));
+        let now = network.now;
+        let id = FetchId(MASTER.0 + number);
         let object = network.origin.segment(self.screen.level, number);
         let length = network.origin.length(&object);
         let is_known = || network.node(self.id).engine.knows(&object);
         let store = network.nodes.get(&self.id).map(|node| &node.player);
-        let serves = store.filter(|it| !it.lost.contains(&number));
+        let serves = store.filter(|player| !player.lost.contains(&number));
         let event = match (self.request, serves) {
             (Request::Cdn(since), _) => {
                 let is_loaded = network.loaded.remove(&(self.id, id));
                 if is_loaded && store.is_some() {
-                    let (latency, transfer) =
-                        (self.latency, (now - since).saturating_sub(self.latency));
+                    let latency = self.latency;
+                    let transfer = (now - since).saturating_sub(self.latency);
                     network.at(
                         now,
                         Action::tell(self.id, Event::PlayerMeasured { length, latency, transfer }),
@@ -315,7 +321,8 @@ impl Viewer {
         network: &mut Network,
         figures: &mut Figures,
     ) {
-        let (now, level) = (network.now, self.screen.level);
+        let now = network.now;
+        let level = self.screen.level;
         let length = network.origin.length(&network.origin.segment(level, number));
         // While the tree is in time, a front end answers at the rate of the connection.
         let is_paced = self.request == Request::Engine && self.screen.buffer(now) > SECOND / 2;
@@ -341,7 +348,7 @@ impl Viewer {
             self.latency = now - requested;
             self.screen.on_playlist(network.origin.next_sequence() - 1, requested);
         }
-        if let Some(number) = self.screen.loading.filter(|it| self.pass(*it, network)) {
+        if let Some(number) = self.screen.loading.filter(|number| self.pass(*number, network)) {
             self.on_segment(number, scene, network, figures);
         }
         if !self.screen.is_full(now)
@@ -374,7 +381,8 @@ impl Viewer {
 
     /// Ends the visit, and counts what the viewer has seen.
     pub(super) fn leave(&mut self, scene: &Scene, world: &mut Planned, figures: &mut Figures) {
-        let (peer, now) = (self.id, world.network.now);
+        let peer = self.id;
+        let now = world.network.now;
         self.screen.count_stall(now);
         let start = self.screen.first_picture.unwrap_or(now) - self.arrived;
         figures.starts.push(start);

@@ -140,13 +140,17 @@ impl<T> Flow<T> {
         while let Some(length) = self.early.remove(&self.received) {
             self.received += length;
         }
-        while let Some((_, message)) = self.messages.pop_front_if(|it| it.0 <= self.received) {
+        while let Some((_, message)) =
+            self.messages.pop_front_if(|queued| queued.0 <= self.received)
+        {
             deliver(message);
         }
     }
 
     pub(super) fn on_ack(&mut self, number: u64, now: Nanos) {
-        while let Some(oldest) = self.in_flight.pop_front_if(|it| it.packet.number <= number) {
+        while let Some(oldest) =
+            self.in_flight.pop_front_if(|oldest| oldest.packet.number <= number)
+        {
             self.bytes_in_flight -= oldest.packet.length;
             self.progress = now;
             if oldest.packet.number == number {

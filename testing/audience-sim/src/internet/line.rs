@@ -65,7 +65,8 @@ pub(crate) struct Line {
 
 impl Line {
     pub(super) fn new(spec: LineSpec) -> Self {
-        let (up, down) = (Queue::new(spec.up_bps), Queue::new(spec.down_bps));
+        let up = Queue::new(spec.up_bps);
+        let down = Queue::new(spec.down_bps);
         Self { spec, up, down, delay: nanos(spec.delay), received: 0 }
     }
 

@@ -128,10 +128,12 @@ impl<T> Internet<T> {
     /// is certain to arrive to `deliver`, with its time.
     pub(crate) fn run(&mut self, end: Duration, mut deliver: impl FnMut(Duration, T)) {
         let mut end = nanos(end);
-        while let Some(&Reverse((now, id, step))) = self.steps.peek().filter(|it| it.0.0 <= end) {
-            let mut path = self.flows[id.0].as_mut().and_then(|it| it.paths.get_mut(step as usize));
-            let packet = path.as_mut().and_then(|it| it.pop_front());
-            match (self.steps.peek_mut(), path.and_then(|it| it.front())) {
+        while let Some(&Reverse((now, id, step))) = self.steps.peek().filter(|next| next.0.0 <= end)
+        {
+            let mut path =
+                self.flows[id.0].as_mut().and_then(|flow| flow.paths.get_mut(step as usize));
+            let packet = path.as_mut().and_then(|path| path.pop_front());
+            match (self.steps.peek_mut(), path.and_then(|path| path.front())) {
                 (Some(mut first), Some((next, _))) => first.0.0 = *next,
                 (first, _) => drop(first.map(PeekMut::pop)),
             }
@@ -203,7 +205,7 @@ impl<T> Internet<T> {
         }
         // The two flows of a connection are neighbours.
         let reverse = FlowId(id.0 ^ 1);
-        if let Some(flow) = self.flows[reverse.0].as_mut().filter(|it| it.waits_again(now)) {
+        if let Some(flow) = self.flows[reverse.0].as_mut().filter(|flow| flow.waits_again(now)) {
             flow.on_timeout(now);
             self.transmit(reverse, now);
         }
@@ -220,8 +222,10 @@ mod tests {
         let delay = Duration::from_millis(round_trip_ms) / 4;
         let spec =
             LineSpec { up_bps: 10_000_000, down_bps: 50_000_000, delay, loss_ppm: loss_ppm / 2 };
-        let (one, other) = (internet.add_line(spec), internet.add_line(spec));
-        let flows: Vec<_> = transports.iter().map(|it| internet.open(one, other, *it)[0]).collect();
+        let one = internet.add_line(spec);
+        let other = internet.add_line(spec);
+        let flows: Vec<_> =
+            transports.iter().map(|transport| internet.open(one, other, *transport)[0]).collect();
         flows.iter().for_each(|flow| internet.write(*flow, 1 << 40, (), Duration::ZERO));
         internet.run(Duration::from_secs(60), |_, ()| ());
         flows.iter().map(|flow| internet.progress(*flow).1 * 8 / 60_000).collect()
@@ -238,9 +242,11 @@ mod tests {
     #[test]
     fn a_message_ends_the_second_timeout_of_a_data_channel() {
         for (transport, expected_ms) in [(Transport::Sctp, 1_540), (Transport::Cubic, 3_020)] {
-            let (mut internet, at) = (Internet::new(SimRng::new(1)), Duration::from_millis);
+            let mut internet = Internet::new(SimRng::new(1));
+            let at = Duration::from_millis;
             let spec = LineSpec { up_bps: 1 << 30, down_bps: 1 << 30, delay: at(10), loss_ppm: 0 };
-            let (one, other) = (internet.add_line(spec), internet.add_line(spec));
+            let one = internet.add_line(spec);
+            let other = internet.add_line(spec);
             let [there, back] = internet.open(one, other, transport);
             internet.line(other).limit(0);
             internet.write(there, 100, true, at(0));
@@ -249,7 +255,9 @@ mod tests {
             internet.ping(back, false, at(1_500));
             let mut arrivals = Vec::new();
             for _ in 0..2 {
-                internet.run(at(5_000), |at, it| arrivals.extend(it.then_some(at.as_millis())));
+                internet.run(at(5_000), |at, has_arrived| {
+                    arrivals.extend(has_arrived.then_some(at.as_millis()))
+                });
             }
             assert_eq!(arrivals, [expected_ms], "{transport:?}");
         }

@@ -37,7 +37,8 @@ pub(super) async fn play(site: &Arc<Site>, count: u64, seed: &SimRng) {
         site.want(id, true);
         spawn_in(None, keep_running(Arc::clone(site), id));
     }
-    let (mut rng, machines) = (seed.stream("gateways", 0), site.wanted());
+    let mut rng = seed.stream("gateways", 0);
+    let machines = site.wanted();
     for _ in 0..FAULTS {
         SimRuntime::sleep(rng.millis(10, 1_500)).await;
         site.network.heal();
@@ -57,7 +58,8 @@ pub(super) async fn play(site: &Arc<Site>, count: u64, seed: &SimRng) {
     {
         SimRuntime::sleep(CHECK_INTERVAL).await;
     }
-    let (nodes, watches) = (site.with_gateways(), lock(&site.watches));
+    let nodes = site.with_gateways();
+    let watches = lock(&site.watches);
     let runs = |id: &RaftNodeId| nodes.iter().any(|node| node.id == *id);
     site.audit
         .count_watches(watches.iter().filter(|(one, other)| runs(one) && runs(other)).count());
@@ -92,7 +94,8 @@ fn unsettled_reason(site: &Site, voters: &BTreeSet<RaftNodeId>) -> Option<String
     }
     nodes.iter().find_map(|node| {
         let listed: BTreeSet<_> = node.meta_state().nodes().keys().map(|id| id.0).collect();
-        let reached = node.neighbours().borrow().values().filter(|it| it.reachable).count();
+        let reached =
+            node.neighbours().borrow().values().filter(|neighbour| neighbour.reachable).count();
         let wrong = node.statuses().into_iter().find(|status| {
             let members = if status.group == GroupId::META { &ids } else { voters };
             !node.is_gateway() && (status.voters != *voters || !status.members.keys().eq(members))

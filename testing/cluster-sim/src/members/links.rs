@@ -24,7 +24,8 @@ pub(super) async fn play(site: &Arc<Site>, mut rng: SimRng) {
     site.network.set_quality(NetworkQuality { distance, ..site.plan.quality.good() });
     let mut machines = site.wanted();
     machines.sort_by_cached_key(|_| rng.next_u64());
-    let (majority, density) = (machines.len() / 2 + 1, rng.range(200, 1_000));
+    let majority = machines.len() / 2 + 1;
+    let density = rng.range(200, 1_000);
     site.audit
         .note(1, || format!("{distance:?} apart, and {:?} stay connected", &machines[..majority]));
     for (place, &one) in machines.iter().enumerate().skip(majority) {
@@ -62,7 +63,7 @@ fn break_link(site: &Site, one: u64, other: u64, rng: &mut SimRng) {
 
 /// Checks that a node is ready, that each ready one reaches all leaders, and that a channel can be created.
 async fn serve(site: &Site, round: u64) -> Result<(), String> {
-    let ready: Vec<_> = site.nodes().into_iter().filter(|it| it.replicates()).collect();
+    let ready: Vec<_> = site.nodes().into_iter().filter(|node| node.replicates()).collect();
     for node in &ready {
         let read = |node: Arc<Node>| async move {
             for shard in node.shards() {
@@ -76,7 +77,7 @@ async fn serve(site: &Site, round: u64) -> Result<(), String> {
         }
     }
     let channel = format!("links-{round}").parse().expect("invariant: the name is valid");
-    let owner = ready.iter().find(|it| it.owns(&channel));
+    let owner = ready.iter().find(|node| node.owns(&channel));
     let owner =
         owner.ok_or_else(|| format!("none of the {} ready nodes owns {channel}", ready.len()))?;
     let name = channel.clone();

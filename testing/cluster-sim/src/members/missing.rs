@@ -85,9 +85,10 @@ impl Site {
     fn missing(&self, state: &MetaState) -> BTreeSet<MachineId> {
         let machines = self.lock();
         let missing = machines.iter().filter(|(_, machine)| {
-            let node = machine.identity.as_ref().map(|it| NodeId(it.node));
+            let node = machine.identity.as_ref().map(|identity| NodeId(identity.node));
             let record = node.and_then(|node| state.nodes().get(&node));
-            let moved = record.is_some_and(|it| !it.addresses.cluster.contains(&machine.address));
+            let moved =
+                record.is_some_and(|record| !record.addresses.cluster.contains(&machine.address));
             let leaves = matches!(machine.work, Some(Work::Removing | Work::Replacing));
             let nothing = machine.lost.is_some() || machine.is_unbegun_founder();
             moved || nothing || leaves

@@ -57,7 +57,8 @@ impl Starter<'_> {
     async fn group<R: Replica + Default>(&self, group: GroupId) -> Result<GroupOf<R>, StartError> {
         let settings = self.site.plan.settings;
         let placement = Placement { node: self.node, group, settings };
-        let (node, audit) = (self.node, self.site.audit.clone());
+        let node = self.node;
+        let audit = self.site.audit.clone();
         let started = start_group(placement, &self.lines, &self.disk, &audit).await?;
         follow_leadership(&started, &self.listener.life, move |now| {
             audit.note(node, || format!("node {node} {group}: {now:?}"));
@@ -77,8 +78,10 @@ impl Node {
         listener: &Listener,
         disk: &Disk,
     ) -> Option<(Self, MemberTasks)> {
-        let (id, known) = (identity.node, network.clone());
-        let (site, address) = (&*network.site, &network.address);
+        let id = identity.node;
+        let known = network.clone();
+        let site = &*network.site;
+        let address = &network.address;
         let starter = Starter {
             site,
             listener,

@@ -59,7 +59,8 @@ impl NodeNetwork {
         T: Send + 'static,
         A: Fn(Arc<Process>) -> BoxFuture<'static, Option<T>> + Send + Sync + 'static,
     {
-        let (site, asked) = (Arc::clone(&self.site), AtomicBool::new(false));
+        let site = Arc::clone(&self.site);
+        let asked = AtomicBool::new(false);
         let ask = move |there: &Arc<Listener>| {
             // These calls use connections, so none of them may arrive twice.
             let first = !asked.swap(true, Ordering::Relaxed);
@@ -88,7 +89,8 @@ impl NodeNetwork {
     fn reports(&self, me: RaftNodeId, there: Arc<Node>) -> BoxStream<'static, Report> {
         let begun = (self.clone(), there, None);
         let next = move |(here, there, last): (Self, Arc<Node>, Option<Report>)| async move {
-            let (timing, mut heard) = (here.timing(), now());
+            let timing = here.timing();
+            let mut heard = now();
             while now() < heard + timing.probe() + timing.silence() {
                 let over = there.network.life.is_over();
                 if here.reaches(&there) {
@@ -113,7 +115,9 @@ impl NodeNetwork {
     }
 
     fn reaches(&self, there: &Node) -> bool {
-        let (network, here, there) = (&self.site.network, self.life.node, there.network.life.node);
+        let network = &self.site.network;
+        let here = self.life.node;
+        let there = there.network.life.node;
         network.may_call(here, there) && !network.is_cut(there, here)
     }
 }
@@ -202,11 +206,12 @@ impl ClusterNetwork for NodeNetwork {
         node: RaftNodeId,
         otherwise: &str,
     ) -> Result<Opened, Unopened> {
-        let (site, address) = (&self.site, self.address_of(node));
+        let site = &self.site;
+        let address = self.address_of(node);
         let address = address.unwrap_or_else(|| otherwise.to_owned());
         SimRuntime::sleep(site.network.delay()).await;
         let there = match site.network.reach(self.life.node, &address) {
-            Arrival::There(there) => site.process(&there.life).and_then(|it| it.node()),
+            Arrival::There(there) => site.process(&there.life).and_then(|process| process.node()),
             Arrival::Refused => return Err(Unopened::Refused),
             Arrival::Lost => None,
         };

@@ -58,7 +58,8 @@ impl Process {
     pub(super) fn founder_answer(&self, me: RaftNodeId, of: RaftNodeId) -> Option<FounderAnswer> {
         match &*self.lock() {
             NodeStatus::Running(node) if node.id == me => {
-                let (status, leadership) = (node.meta().status(), node.meta().current_leadership());
+                let status = node.meta().status();
+                let leadership = node.meta().current_leadership();
                 Some(answer_about(of, &node.meta_state(), &status, leadership))
             }
             // This node has no data.
@@ -143,7 +144,8 @@ pub(super) async fn run(site: Arc<Site>, life: Arc<ProcessLife>) {
     let node = Arc::new(node);
     process.set(NodeStatus::Running(Arc::clone(&node)));
     let removed = {
-        let (removed, life) = (node.removed(), Arc::clone(&life));
+        let removed = node.removed();
+        let life = Arc::clone(&life);
         removed.map(move |()| site.refuse(&life, "it was removed"))
     };
     let mut all = vec![
@@ -186,7 +188,8 @@ async fn identify(
 async fn write_record(node: Arc<Node>) {
     use NodePhase::{Active, Draining, Joining, Leaving};
     loop {
-        let (state, node_id) = (node.meta_state(), NodeId(node.id));
+        let state = node.meta_state();
+        let node_id = NodeId(node.id);
         if let Some(record) = state.nodes().get(&node_id) {
             let phases = [Joining, Active, Draining, Leaving].into_iter();
             let ops =

@@ -84,7 +84,9 @@ impl Site {
             return;
         }
         let life = ProcessLife::new(id, machine.boots + 1);
-        self.change(id, |it| (it.boots, it.life) = (life.boot, Some(Arc::clone(&life))));
+        self.change(id, |machine| {
+            (machine.boots, machine.life) = (life.boot, Some(Arc::clone(&life)))
+        });
         self.audit.note(id << 8, || format!("machine {id} starts, process {}", life.boot));
         spawn_in(Some(Arc::clone(&life)), run(Arc::clone(self), life));
     }
@@ -164,7 +166,8 @@ impl Site {
 
     /// Stores a machine's node id beside its data. When this returns, it survives a power failure.
     pub(super) fn keep(&self, life: &ProcessLife, identity: Identity) {
-        let (node, has_data) = (identity.node, identity.has_data);
+        let node = identity.node;
+        let has_data = identity.has_data;
         let emptied = self.change(life.node, |machine| {
             machine.lost = machine.lost.filter(|lost| *lost != node);
             machine.identity = Some(identity);
@@ -230,8 +233,8 @@ impl Site {
 
     pub(super) fn with_gateways(&self) -> Vec<Arc<Node>> {
         let machines = self.lock();
-        let processes = machines.values().filter_map(|it| it.process.as_ref());
-        processes.filter_map(|it| it.node()).collect()
+        let processes = machines.values().filter_map(|machine| machine.process.as_ref());
+        processes.filter_map(|process| process.node()).collect()
     }
 
     /// Returns a process, if it runs and accepts connections.

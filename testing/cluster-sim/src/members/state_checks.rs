@@ -70,7 +70,8 @@ pub(super) fn unsettled_reason(site: &Site) -> Option<String> {
     if !busy.is_empty() {
         return Some(format!("operators are at work on machines {busy:?}"));
     }
-    let (wanted, nodes) = (site.wanted(), site.nodes());
+    let wanted = site.wanted();
+    let nodes = site.nodes();
     if nodes.len() != wanted.len() {
         let run: Vec<_> = nodes.iter().map(|node| node.network.life.node).collect();
         return Some(format!("machines {wanted:?} are to run, {run:?} do"));

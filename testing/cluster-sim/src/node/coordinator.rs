@@ -77,13 +77,14 @@ impl Coordinator {
         });
         let listed = cells(&state);
         let closed = state.further_cells().filter(|(id, _)| !listed.contains_key(id));
-        let closed = closed.map(|(id, it)| ShardOp::DeleteCell {
+        let closed = closed.map(|(id, cell)| ShardOp::DeleteCell {
             cell: id.clone(),
-            incarnation: it.incarnation(),
+            incarnation: cell.incarnation(),
         });
         for op in tables.chain(closed) {
             context.audit.note(term, || format!("node {} proposes {op:?}", me.life.node));
-            let (group, audit) = (me.group.clone(), context.audit.clone());
+            let group = me.group.clone();
+            let audit = context.audit.clone();
             me.spawn(async move { drop(propose(&group, &audit, term, vec![op]).await) });
         }
     }
@@ -102,7 +103,8 @@ impl Coordinator {
                 let there = there.group(gateway, SHARD).filter(|_| there.life.boot == boot)?;
                 Some(install(&there, outline.vote, &outline.meta, &outline.content))
             };
-            let (network, informed) = (context.network.clone(), Arc::clone(&self.informed));
+            let network = context.network.clone();
+            let informed = Arc::clone(&self.informed);
             let way = (me.life.node, address(gateway));
             me.spawn(async move {
                 let call = network.call(way, install, |_| false);

@@ -40,7 +40,8 @@ pub(super) struct Gateway {
 
 impl Gateway {
     pub(super) fn new(me: NodeContext, id: u64) -> Self {
-        let (node, boot) = (NodeId(id), me.life.boot);
+        let node = NodeId(id);
+        let boot = me.life.boot;
         Self {
             sessions: GatewaySessions::new(node, boot, |_, _| PeerSignal::Refused),
             peers: BTreeMap::new(),
@@ -125,8 +126,8 @@ impl Gateway {
     pub(super) fn follow_cells(&mut self, context: &mut Context) {
         let now = context.now;
         self.cells.retain(|cell, closing| {
-            let phase = self.me.group.read(|_, it| {
-                Some(it.state.channel(&cell.channel)?.cells.cell(cell.number)?.phase)
+            let phase = self.me.group.read(|_, replica| {
+                Some(replica.state.channel(&cell.channel)?.cells.cell(cell.number)?.phase)
             });
             if phase.is_none() {
                 self.sessions.end_cell(cell, EndReason::Stopped);
@@ -154,7 +155,7 @@ impl Gateway {
     /// Handles the end of a connection that this node opened.
     pub(super) fn stream_closed(&mut self, connection: ConnectionId, context: &mut Context) {
         self.forwards.retain(|_, forward| *forward != connection);
-        if self.stream.take_if(|it| *it == connection).is_some() {
+        if self.stream.take_if(|stream| *stream == connection).is_some() {
             let [jitter, ..] = context.rng.next_u64().to_le_bytes();
             let now = self.me.now(context);
             self.sessions.stream_lost(now, jitter);
@@ -229,7 +230,8 @@ impl Gateway {
         (mut opened, previous): (SessionOpened, Option<u32>),
         context: &mut Context,
     ) {
-        let table = self.me.group.read(|_, it| Some(it.state.channel(channel)?.cells.clone()));
+        let table =
+            self.me.group.read(|_, replica| Some(replica.state.channel(channel)?.cells.clone()));
         let Some(table) = table else { return context.close(connection, Side::Called) };
         let cell = &channel.cell(table.cell_for(
             opened.peer,

@@ -115,7 +115,8 @@ impl Node {
             task.tell(NodeEvent::Leadership(leadership));
         });
         let (lines, links) = mpsc::unbounded();
-        let (node, timing) = (me.life.node, Timing::default());
+        let node = me.life.node;
+        let timing = Timing::default();
         let groups: Arc<[Arc<dyn ManagedGroup>]> = Arc::new([Arc::new(me.group.clone())]);
         me.spawn(send_heartbeats::<SimRuntime>(Arc::clone(&groups), timing));
         me.spawn(async move { replace_leaders::<SimRuntime>(node, timing, &groups, links).await });
@@ -212,7 +213,8 @@ impl Node {
     }
 
     fn arm(&mut self, context: &mut Context) {
-        let (owner, gateway) = (self.owner.due(), self.gateway.due());
+        let owner = self.owner.due();
+        let gateway = self.gateway.due();
         let due = [owner, gateway, Some(self.follow_at)];
         let Some(due) = due.into_iter().flatten().min() else {
             return;

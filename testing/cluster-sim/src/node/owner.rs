@@ -59,7 +59,7 @@ impl Owner {
 
     fn stop_owners(&mut self, context: &mut Context) {
         let running = self.running.take().into_iter();
-        for connection in running.flat_map(|mut it| it.streams.close_all()) {
+        for connection in running.flat_map(|mut running| running.streams.close_all()) {
             context.close(connection, Side::Called);
         }
     }
@@ -184,7 +184,7 @@ impl Owner {
 
     /// Returns when this part must act next, in the world's time.
     pub(super) fn due(&self) -> Option<Duration> {
-        let actors = self.running.iter().flat_map(|it| it.actors.values());
+        let actors = self.running.iter().flat_map(|running| running.actors.values());
         let due = actors.filter_map(Actor::due).min();
         let due = due.map(|due| self.me.clock.when(due));
         let waiting = self.waiting.values().map(|(until, _)| *until);
@@ -227,7 +227,8 @@ impl Owner {
 
     /// Proposes an entry without operations after a pause, and reports the outcome to the node.
     fn spawn_settling(&self, term: u64, after: Duration, context: &Context) {
-        let (me, audit) = (self.me.clone(), context.audit.clone());
+        let me = self.me.clone();
+        let audit = context.audit.clone();
         self.me.spawn(async move {
             SimRuntime::sleep(after).await;
             let proposed = propose(&me.group, &audit, term, Vec::new()).await;

@@ -84,7 +84,8 @@ impl Running {
             origin_capacity_bps: None,
             office_capacity_bps: None,
         };
-        let (group, of) = (self.me.group.clone(), id.clone());
+        let group = self.me.group.clone();
+        let of = id.clone();
         let read_state = move || group.read(|_, replica| replica.state.stored_cell(&of));
         let actor = Actor {
             owner: CellOwner::new(config, Box::new(read_state), now),
@@ -167,7 +168,7 @@ impl Running {
         let now = self.me.now(context);
         for cell in self.cells() {
             let actor = self.actors.get_mut(&cell);
-            if actor.is_some_and(|it| it.tracks_at.take_if(|due| *due <= now).is_some()) {
+            if actor.is_some_and(|actor| actor.tracks_at.take_if(|due| *due <= now).is_some()) {
                 let tracks = context.tracks.get(&cell.channel).cloned().unwrap_or_default();
                 let event = OwnerEvent::Cell(CellEvent::TracksChanged { tracks });
                 self.handle(&cell, event, context);
@@ -263,7 +264,9 @@ impl Running {
         context.audit.note(proposal ^ (ops.len() as u64) << 32, || {
             format!("node {} {cell} proposes {ops:?}", self.me.life.node)
         });
-        let (group, audit, term) = (self.me.group.clone(), context.audit.clone(), self.term);
+        let group = self.me.group.clone();
+        let audit = context.audit.clone();
+        let term = self.term;
         let outcome = async move {
             let proposed = propose(&group, &audit, term, ops).await;
             proposed.map(|at| at.index).map_err(|error| match error {
@@ -278,7 +281,9 @@ impl Running {
         };
         let outcome = outcome.boxed().shared();
         self.proposed = Some(outcome.clone());
-        let (me, run, cell) = (self.me.clone(), self.run, cell.clone());
+        let me = self.me.clone();
+        let run = self.run;
+        let cell = cell.clone();
         self.me.spawn(async move {
             let index = outcome.await.ok();
             me.tell(NodeEvent::ProposalDone(run, cell, proposal, index));

@@ -69,10 +69,12 @@ pub(crate) async fn measure(load: Load, verifies: bool) -> Result<Run> {
     let mut messages = futures::stream::SelectAll::new();
     for _ in 0..load.children {
         let child = BareLink::offer(TcpStream::connect(&address).await?).await?;
-        let received = futures::stream::unfold(child, async |it| Some((it.receive().await?, it)));
+        let received =
+            futures::stream::unfold(child, async |link| Some((link.receive().await?, link)));
         messages.push(Box::pin(received.zip(futures::stream::iter(1_usize..))));
     }
-    let (cpu_before, begun) = (relay.cpu_seconds()?, Instant::now());
+    let cpu_before = relay.cpu_seconds()?;
+    let begun = Instant::now();
     let took = SEGMENT * load.segments;
     tokio::spawn(produce(source, load.segments, per_segment));
     let expected_bytes = u64::from(load.segments * CHUNK) * (per_segment * load.children) as u64;

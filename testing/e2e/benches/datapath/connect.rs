@@ -39,7 +39,8 @@ async fn time(
 #[expect(clippy::wildcard_enum_match_arm, reason = "what is not expected fails the run")]
 async fn open(transport: &Transport) -> Result<()> {
     let (sender, mut events) = tokio::sync::mpsc::channel(64);
-    let (child, parent) = (LinkId(PeerId(0), 1), LinkId(PeerId(0), 2));
+    let child = LinkId(PeerId(0), 1);
+    let parent = LinkId(PeerId(0), 2);
     let mut offering = transport.open(child, None, sender.clone());
     let mut accepting = None;
     let mut open = 0;

@@ -40,7 +40,7 @@ struct Options {
 
 fn main() -> Result<()> {
     // Cargo adds `--bench` to the arguments.
-    let options = Options::parse_from(std::env::args().filter(|it| it != "--bench"));
+    let options = Options::parse_from(std::env::args().filter(|argument| argument != "--bench"));
     if let Some(verifies) = options.bare_relay {
         return bare_relay::serve(options.children[0], verifies);
     }

@@ -55,16 +55,20 @@ pub(crate) fn measure(load: Load) -> Result<Run> {
         }
         // New peers catch up with the help of the CDN.
         scene.play_on(3)?;
-        let (relay, faults_before) = (&scene.peers[0].process, faults(scene)?);
-        let (cpu_before, begun) = (relay.cpu_seconds()?, Instant::now());
+        let relay = &scene.peers[0].process;
+        let faults_before = faults(scene)?;
+        let cpu_before = relay.cpu_seconds()?;
+        let begun = Instant::now();
         let span = scene.play_on(load.segments.try_into()?)?;
-        let (cpu_seconds, took) = (relay.cpu_seconds()? - cpu_before, begun.elapsed());
+        let cpu_seconds = relay.cpu_seconds()? - cpu_before;
+        let took = begun.elapsed();
         let mut delivery =
             Delivery { faults: faults(scene)? - faults_before, ..Delivery::default() };
         let stats = scene.all_stats()?;
         for received in stats[1..].iter().flat_map(|child| &child.objects) {
             if received.completed_unix_ms > span.from_ms {
-                let at_relay = stats[0].objects.iter().find(|it| it.sha256 == received.sha256);
+                let at_relay =
+                    stats[0].objects.iter().find(|object| object.sha256 == received.sha256);
                 let relayed_ms = at_relay.context("the relay lacks a segment")?.completed_unix_ms;
                 delivery.delays_ms.push(float_ms(received.completed_unix_ms - relayed_ms));
                 delivery.expected_bytes += received.length;
@@ -79,6 +83,11 @@ pub(crate) fn measure(load: Load) -> Result<Run> {
 fn faults(scene: &Scene) -> Result<u64> {
     let counters = scene.all_stats()?.into_iter().skip(1).map(|stats| stats.counters);
     Ok(counters
-        .map(|it| it.corrupt_chunks + it.bad_statements + it.objects_missed + it.cdn_requests)
+        .map(|counters| {
+            counters.corrupt_chunks
+                + counters.bad_statements
+                + counters.objects_missed
+                + counters.cdn_requests
+        })
         .sum())
 }

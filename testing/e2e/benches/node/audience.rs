@@ -81,7 +81,7 @@ impl Audience {
             .div_ceil(PER_CONNECTION)
             .next_multiple_of(cluster.endpoints.len());
         let endpoints = cluster.endpoints.iter().cycle().take(count);
-        let connections: Vec<_> = endpoints.map(|it| it.connect_lazy()).collect();
+        let connections: Vec<_> = endpoints.map(|endpoint| endpoint.connect_lazy()).collect();
         let connect = async |number: usize, open: v1::Open| {
             let connection = &connections[number % count];
             until_done(|| Session::open(connection.clone(), &cluster.viewer, open.clone())).await
@@ -161,8 +161,8 @@ async fn contribute(mut session: Session, directory: Directory) {
     while let Ok(assignment) = session.assignment().await {
         let children = assignment.children.iter().filter(|child| !child.standby);
         let now: Vec<String> = children.map(|child| child.peer.clone()).collect();
-        note(&directory, serves.iter().filter(|it| !now.contains(it)), false);
-        note(&directory, now.iter().filter(|it| !serves.contains(it)), true);
+        note(&directory, serves.iter().filter(|child| !now.contains(child)), false);
+        note(&directory, now.iter().filter(|child| !serves.contains(child)), true);
         serves = now;
         session.report_flowing(&assignment).await;
     }

@@ -24,9 +24,10 @@ pub(crate) async fn run(viewers: u16) -> anyhow::Result<()> {
         let seconds = cpu_seconds(voters, gateways, viewers).await?;
         let rate = |processes: &[f64]| {
             let busiest = processes.iter().copied().reduce(f64::max);
-            busiest.map_or_else(String::new, |it| format!("{:.0}", f64::from(viewers) / it))
+            busiest.map_or_else(String::new, |load| format!("{:.0}", f64::from(viewers) / load))
         };
-        let (node, gateway) = (rate(&seconds[..voters]), rate(&seconds[voters..]));
+        let node = rate(&seconds[..voters]);
+        let gateway = rate(&seconds[voters..]);
         println!("| {voters} | {gateways} | {node} | {gateway} |");
     }
     Ok(())
@@ -42,8 +43,8 @@ async fn cpu_seconds(voters: usize, gateways: usize, viewers: u16) -> anyhow::Re
     let joins = (1..=usize::from(viewers))
         .zip(entrances.cycle())
         .map(|(number, node)| cluster.join(node, opening(CHANNEL, number, UPLOAD_BPS)));
-    let (mut joined, mut staying) =
-        (stream::iter(joins).buffer_unordered(IN_FLIGHT), JoinSet::new());
+    let mut joined = stream::iter(joins).buffer_unordered(IN_FLIGHT);
+    let mut staying = JoinSet::new();
     while let Some(session) = joined.try_next().await? {
         staying.spawn(stay(session));
     }

@@ -141,7 +141,7 @@ pub(crate) async fn origin(reads: Arc<AtomicU64>) -> Result<std::net::SocketAddr
         let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
         let first = now.unwrap_or_default().as_secs() / 2;
         let segments: String =
-            (first..first + 4).map(|it| format!("#EXTINF:2.0,\n{it}.ts\n")).collect();
+            (first..first + 4).map(|number| format!("#EXTINF:2.0,\n{number}.ts\n")).collect();
         let text = format!(
             "#EXTM3U\n#EXT-X-VERSION:3\n#EXT-X-TARGETDURATION:2\n#EXT-X-MEDIA-SEQUENCE:{first}\n{segments}"
         );

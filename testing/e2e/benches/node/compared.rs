@@ -25,7 +25,9 @@ impl Comparison {
         let runs = self.runs;
         let beside = self.beside.as_deref().map(std::fs::canonicalize).transpose()?;
         let mut programs = vec![(Measured::new("Espalier"), None)];
-        programs.extend(beside.as_deref().map(|it| (Measured::new("other build"), Some(it))));
+        programs.extend(
+            beside.as_deref().map(|programs| (Measured::new("other build"), Some(programs))),
+        );
         for run in 0..runs {
             for (measured, program) in &mut programs {
                 eprintln!("run {} of {runs}, {}", run + 1, measured.whose);

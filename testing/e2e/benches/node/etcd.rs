@@ -76,7 +76,8 @@ fn start(dir: &Path, clients: &[String]) -> anyhow::Result<Vec<Process>> {
 async fn put(line: Channel, key: &str) -> anyhow::Result<()> {
     let mut client = Grpc::new(line);
     client.ready().await?;
-    let (key, value) = (key.into(), VALUE.to_vec());
+    let key = key.into();
+    let value = VALUE.to_vec();
     let path = PathAndQuery::from_static("/etcdserverpb.KV/Put");
     let codec = ProstCodec::<Put, ()>::default();
     client.unary(Request::new(Put { key, value }), path, codec).await?;

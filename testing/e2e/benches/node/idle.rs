@@ -32,7 +32,8 @@ pub(crate) async fn run(count: u32) -> Result<()> {
     let before = node.memory_kib("VmRSS")?;
     let alone = node.cpu_percent(MEASURED).await?;
     let started = Instant::now();
-    let all: Vec<_> = (0..count).map(|it| creation(&format!("idle-{it}"), origin)).collect();
+    let all: Vec<_> =
+        (0..count).map(|number| creation(&format!("idle-{number}"), origin)).collect();
     for requests in all.chunks(BATCH).map(Vec::from) {
         let request = authorized(v1::BatchCreateChannelsRequest { requests }, &token)?;
         let results = channels.batch_create_channels(request).await?.into_inner().results;

@@ -54,7 +54,7 @@ async fn main() -> anyhow::Result<()> {
     let (_, files) = getrlimit(Resource::RLIMIT_NOFILE)?;
     setrlimit(Resource::RLIMIT_NOFILE, files, files)?;
     // Cargo adds `--bench` to the arguments.
-    match Benchmark::parse_from(std::env::args().filter(|it| it != "--bench")) {
+    match Benchmark::parse_from(std::env::args().filter(|argument| argument != "--bench")) {
         Benchmark::Joins(options) => joins::run(&options).await,
         Benchmark::Cells { viewers } => cells::run(viewers).await,
         Benchmark::Sessions(options) => sessions::run(&options).await,

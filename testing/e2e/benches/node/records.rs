@@ -55,16 +55,20 @@ async fn watch(lines: [Channel; 2], token: String, viewer: u32, start: Instant) 
 
 pub(crate) async fn run(count: u32) -> Result<()> {
     let mut cluster = Cluster::start(Layout { voters: 1, ..Layout::default() }).await?;
-    let (endpoint, token) = (&cluster.endpoints[0], &cluster.viewer);
+    let endpoint = &cluster.endpoints[0];
+    let token = &cluster.viewer;
     let admin = cluster.nodes[0].token.clone();
     let node = cluster.nodes[0].process();
     let load = || node.cpu_percent(MINUTE);
-    let (idle, memory) = (node.cpu_percent(MINUTE / 4).await?, node.memory_kib("VmRSS")?);
-    let (start, shared) = (Instant::now(), endpoint.connect().await?);
+    let idle = node.cpu_percent(MINUTE / 4).await?;
+    let memory = node.memory_kib("VmRSS")?;
+    let start = Instant::now();
+    let shared = endpoint.connect().await?;
     // The connections stay open until the measurement is over.
     let connections: Vec<_> = (0..count).map(|_| endpoint.connect_lazy()).collect();
-    let watching =
-        |(it, own)| watch([shared.clone(), own], token.clone(), it, start + MINUTE * it / count);
+    let watching = |(number, own)| {
+        watch([shared.clone(), own], token.clone(), number, start + MINUTE * number / count)
+    };
     let viewers: JoinSet<_> = (0..).zip(connections.clone()).map(watching).collect();
     let [calls, _connecting, own] = [load().await?, load().await?, load().await?];
     let memory = (node.memory_kib("VmRSS")? - memory) / f64::from(count);

@@ -127,7 +127,8 @@ fn a_cluster_with_gateways_is_upgraded_while_a_stream_plays() -> Result<()> {
     let setup = Setup { programs: Some(released()?), ..three_nodes() };
     Scene::play("upgrade_gateways", setup, |scene| {
         let mut gateways = [scene.nodes[0].gateway(4)?, scene.nodes[0].gateway(5)?];
-        scene.invitation.endpoints = gateways.iter().map(|it| it.endpoint.clone()).collect();
+        scene.invitation.endpoints =
+            gateways.iter().map(|gateway| gateway.endpoint.clone()).collect();
         mixed_audience(scene)?;
         // So a new gateway meets old nodes, and an old one new nodes.
         gateways[0].replace(None)?;

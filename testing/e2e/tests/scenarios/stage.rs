@@ -49,7 +49,7 @@ pub(crate) fn times(variable: &str, otherwise: u32) -> u32 {
     let Ok(text) = std::env::var(variable) else { return otherwise };
     text.parse()
         .ok()
-        .filter(|it| *it > 0)
+        .filter(|number| *number > 0)
         .unwrap_or_else(|| panic!("{variable} is not a positive number"))
 }
 
@@ -82,7 +82,7 @@ impl Stage {
         let tree = tree_of_twelve(scene, Coming::InWaves)?;
         watch_everyone(scene, &tree)?;
         wait_until("every player has received something", TIMEOUT, || {
-            let all = scene.viewers.iter().all(|it| !it.received().is_empty());
+            let all = scene.viewers.iter().all(|viewer| !viewer.received().is_empty());
             Ok(all.then_some(()))
         })?;
         let processes = scene.peers.iter().map(|peer| peer.process.id()).collect();
@@ -282,7 +282,7 @@ pub(crate) fn owner_of(scene: &Scene, group: &str) -> Result<(usize, BTreeSet<St
             .iter()
             .filter(|shard| shard.leader == Some(leader))
             .map(|shard| shard.shard.clone())
-            .filter(|it| it != "meta");
+            .filter(|name| name != "meta");
         let node = scene.nodes.iter().position(|node| node.number == leader);
         Ok(Some((node.context("a node of ours")?, led.collect())))
     })
@@ -315,7 +315,7 @@ fn one_channel_in_each_group(scene: &Scene, signer: &Process) -> Result<BTreeMap
         // A node reports the state that it has applied, which may lag behind.
         let (group, now) = wait_until("a group has one more channel", TIMEOUT, || {
             let now = channels_by_group(scene)?;
-            let mut more = now.iter().filter(|(group, it)| before.get(*group) < Some(it));
+            let mut more = now.iter().filter(|(group, count)| before.get(*group) < Some(count));
             let group = more.next().map(|(group, _)| group.clone());
             Ok(group.map(|group| (group, now)))
         })?;

@@ -147,7 +147,8 @@ pub(crate) fn expect_steady(
     let names: BTreeSet<String> = sequences.iter().map(name).collect();
     let from_cdn = scene.cdn.peer_bytes_of(&names)?;
     let offload = 1.0 - float(from_cdn) / float(received);
-    let (peers, roots) = (float(u64::try_from(peers)?), float(u64::try_from(tree.roots().len())?));
+    let peers = float(u64::try_from(peers)?);
+    let roots = float(u64::try_from(tree.roots().len())?);
     let promised = (peers - roots) / peers;
     scene.figures.record("objects_compared", objects)?;
     scene.figures.record("offload", offload)?;

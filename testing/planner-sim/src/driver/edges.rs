@@ -13,21 +13,24 @@ impl Driver {
         self.orphans.clear();
         for &tree in &self.trees {
             let children = slots.iter().flat_map(|slot| self.cells.children(*slot, tree));
-            for child in children.filter(|it| self.audience.viewer(*it).is_present(self.now)) {
+            for child in children.filter(|child| self.audience.viewer(*child).is_present(self.now))
+            {
                 self.orphans.insert((child, tree), self.cells.standby(child, tree));
             }
         }
     }
 
     pub(super) fn can_serve(&self, child: PeerSlot, parent: PeerSlot) -> bool {
-        let (one, other) = (self.audience.viewer(child), self.audience.viewer(parent));
+        let one = self.audience.viewer(child);
+        let other = self.audience.viewer(parent);
         let nat = &self.scenario.nat;
         other.is_present(self.now)
             && nat.connects((one.serial, one.location), (other.serial, other.location))
     }
 
     pub(super) fn round_trip(&self, one: PeerSlot, other: PeerSlot) -> u32 {
-        let (one, other) = (self.audience.viewer(one), self.audience.viewer(other));
+        let one = self.audience.viewer(one);
+        let other = self.audience.viewer(other);
         let way = one.location.latency_ms(other.location);
         milliseconds(2.0 * way / 1000.0)
     }
@@ -48,7 +51,8 @@ impl Driver {
         if place.source == change.source {
             return;
         }
-        let (moves, token) = (place.source.is_some(), place.token.wrapping_add(1));
+        let moves = place.source.is_some();
+        let token = place.token.wrapping_add(1);
         (place.source, place.token) = (change.source, token);
         // In a planned move, the old source keeps sending until data arrives from the new one. A
         // failed source does not.

@@ -29,7 +29,7 @@ impl Driver {
         let cell = |slot: &PeerSlot| self.cells.cell_of(*slot);
         lost.sort_by_key(cell);
         let by_cell = lost.chunk_by(|one, other| cell(one) == cell(other));
-        let slices: Vec<_> = by_cell.flat_map(|it| it.chunks(MAX_REMOVED_PER_EVENT)).collect();
+        let slices: Vec<_> = by_cell.flat_map(|cell| cell.chunks(MAX_REMOVED_PER_EVENT)).collect();
         let before = self.counts.edges;
         self.record_orphans(&lost);
         for slice in &slices {

@@ -147,7 +147,8 @@ impl Driver {
 
     /// Passes an event to the planner.
     fn ask<T>(&mut self, event: impl FnOnce(&mut Cells, Duration) -> T) -> T {
-        let (cells, now) = (&mut self.cells, millis(self.now));
+        let cells = &mut self.cells;
+        let now = millis(self.now);
         let answer = self.speed.measure(|| event(cells, now));
         self.counts.events += 1;
         answer

@@ -41,10 +41,13 @@ impl Driver {
         if place.token != token || !self.audience.viewer(slot).is_present(self.now) {
             return;
         }
-        let parent = if let Some(SourceSlot::Peer(it)) = place.source { Some(it) } else { None };
-        if let Some(parent) = parent.filter(|it| !self.can_serve(slot, *it)) {
+        let parent =
+            if let Some(SourceSlot::Peer(parent)) = place.source { Some(parent) } else { None };
+        if let Some(parent) = parent.filter(|parent| !self.can_serve(slot, *parent)) {
             self.ask(|cells, now| cells.failed(slot, parent, now));
-        } else if let Some(parent) = parent.filter(|it| !self.audience.place(*it, tree).has_data) {
+        } else if let Some(parent) =
+            parent.filter(|parent| !self.audience.place(*parent, tree).has_data)
+        {
             // The link is open, but the parent has nothing to send yet.
             let again = self.now + self.round_trip(slot, parent).max(1);
             self.event_queue.add(again, Event::Due { slot, tree, token });

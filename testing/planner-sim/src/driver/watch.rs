@@ -21,7 +21,8 @@ impl Driver {
 
     /// Rebuilds the planner from its snapshot after each quarter of the measurement.
     pub(super) fn replay(&mut self, passed: f64) {
-        let due = self.replays.as_mut().filter(|it| passed * 4.0 >= f64::from(it.rebuilds + 1));
+        let due =
+            self.replays.as_mut().filter(|replays| passed * 4.0 >= f64::from(replays.rebuilds + 1));
         if let Some((replays, planner)) = due.zip(self.cells.planners().next()) {
             self.findings.extend(replays.rebuild(planner, super::millis(self.now)));
         }

@@ -132,7 +132,7 @@ impl Scenario {
     pub(crate) fn turnovers(&self) -> impl Iterator<Item = f64> + Clone {
         self.groups
             .iter()
-            .map(|group| group.session.as_ref().map_or(0.0, |it| group.share / it.mean()))
+            .map(|group| group.session.as_ref().map_or(0.0, |session| group.share / session.mean()))
     }
 
     fn problem(&self) -> Option<String> {
@@ -159,7 +159,10 @@ impl Scenario {
         ];
         let broken = rules.iter().find(|(holds, _)| !holds);
         let group = |group: &Group| {
-            let is_valid = group.session.iter().all(|it| it.sigma > 0.0 && it.mean().is_normal());
+            let is_valid = group
+                .session
+                .iter()
+                .all(|session| session.sigma > 0.0 && session.mean().is_normal());
             let shape = (!is_valid).then_some("mu must be a number and sigma a positive one");
             let is_valid = group.upload_bps.is_none_or(|bps| bps >= 0.0);
             let upload = (!is_valid).then_some("upload_bps must not be negative");
@@ -209,7 +212,8 @@ mod tests {
     #[test]
     fn a_crowd_grows_with_the_audience() {
         let flash = Scenario::load("flash").unwrap();
-        let (peers, crowd) = (flash.peers, flash.arrivals.flash.unwrap().peers);
+        let peers = flash.peers;
+        let crowd = flash.arrivals.flash.unwrap().peers;
         let larger = flash.with_peers(peers * 3);
         assert_eq!(larger.arrivals.flash.unwrap().peers, crowd * 3);
     }

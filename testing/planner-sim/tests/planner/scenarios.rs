@@ -47,7 +47,9 @@ fn every_scenario_keeps_the_planner_s_invariants() {
 #[test]
 fn the_same_seed_is_the_same_run() {
     let run = |seed| play(small("steady", 400, 120), seed, None);
-    let (one, again, other) = (run(5), run(5), run(6));
+    let one = run(5);
+    let again = run(5);
+    let other = run(6);
     assert_eq!(without_timings(&one), without_timings(&again));
     assert_ne!(one.state_hash, other.state_hash);
 }

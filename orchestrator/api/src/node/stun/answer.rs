@@ -57,11 +57,17 @@ pub(super) fn answer(datagram: &[u8], from: SocketAddr) -> Option<Vec<u8>> {
     if signed && FINGERPRINT.check(&request).is_err() {
         return None;
     }
-    let attributes = request.attributes.0.iter().filter(|it| !changes_port(it)).map(|it| it.typ);
+    let attributes = request
+        .attributes
+        .0
+        .iter()
+        .filter(|attribute| !changes_port(attribute))
+        .map(|attribute| attribute.typ);
     let unknown: Vec<_> =
         attributes.filter(|kind| kind.required() && !IGNORED.contains(kind)).collect();
     let body: Vec<Box<dyn Setter>> = if unknown.is_empty() {
-        let (ip, port) = (from.ip().to_canonical(), from.port());
+        let ip = from.ip().to_canonical();
+        let port = from.port();
         vec![Box::new(BINDING_SUCCESS), Box::new(XorMappedAddress { ip, port })]
     } else {
         refusal(unknown)

@@ -58,7 +58,7 @@ impl StunPorts {
 
     /// Returns what peers need to reach the server: its host name and its ports.
     pub(crate) fn advertised(&self) -> (String, Vec<u32>) {
-        let addresses = self.ports.iter().filter_map(|it| it.socket.local_addr().ok());
+        let addresses = self.ports.iter().filter_map(|port| port.socket.local_addr().ok());
         let ports = addresses.map(|address| u32::from(address.port()));
         (self.host.clone(), ports.collect())
     }
@@ -101,7 +101,8 @@ impl Port {
     }
 
     async fn receive(&self, buffer: &mut [u8]) -> io::Result<RecvMeta> {
-        let (mut buffers, mut received) = ([IoSliceMut::new(buffer)], [RecvMeta::default()]);
+        let mut buffers = [IoSliceMut::new(buffer)];
+        let mut received = [RecvMeta::default()];
         let read = || self.state.recv((&self.socket).into(), &mut buffers, &mut received);
         self.socket.async_io(Interest::READABLE, read).await?;
         Ok(received[0])
@@ -109,7 +110,8 @@ impl Port {
 
     /// If the answer cannot be sent at once, it is lost like any other datagram.
     fn reply(&self, request: &RecvMeta, contents: &[u8]) {
-        let (destination, src_ip) = (request.addr, request.dst_ip);
+        let destination = request.addr;
+        let src_ip = request.dst_ip;
         let transmit = Transmit { destination, src_ip, contents, ecn: None, segment_size: None };
         drop(self.state.try_send((&self.socket).into(), &transmit));
     }
@@ -174,8 +176,8 @@ mod tests {
             let listen = listen.parse().unwrap();
             let config = StunConfig { listen, second_port: 0, host: String::new() };
             let ports = StunPorts::bind(&config).await.unwrap();
-            let [one, other] = ports.ports.each_ref().map(|it| {
-                SocketAddr::from(([127, 0, 0, 2], it.socket.local_addr().unwrap().port()))
+            let [one, other] = ports.ports.each_ref().map(|port| {
+                SocketAddr::from(([127, 0, 0, 2], port.socket.local_addr().unwrap().port()))
             });
             tokio::spawn(ports.serve(CancellationToken::new()));
             let asking = UdpSocket::bind("127.0.0.1:0").await.unwrap();

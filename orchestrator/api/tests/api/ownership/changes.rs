@@ -54,7 +54,7 @@ async fn a_new_policy_and_its_assignments_are_one_log_entry() {
     let node = TestNode::dev().await;
     node.create("news", &origin().await).await;
     let mut peer = node.peer(open("news", 1)).await;
-    let assignment = peer.assigned(|it| !it.tracks.is_empty()).await;
+    let assignment = peer.assigned(|assignment| !assignment.tracks.is_empty()).await;
     peer.flows(&assignment).await;
 
     let directory = node.node.directory();
@@ -71,7 +71,10 @@ async fn a_new_policy_and_its_assignments_are_one_log_entry() {
                 Ok(())
             };
             directory.update(&id, "", change).await.unwrap();
-            peer.assigned(|it| it.cdn_lease.is_some_and(|it| it.rate_bps == lease)).await;
+            peer.assigned(|assignment| {
+                assignment.cdn_lease.is_some_and(|granted| granted.rate_bps == lease)
+            })
+            .await;
             if index() == before + 1 {
                 break;
             }

@@ -185,7 +185,8 @@ impl Cluster {
 
         let ids = [NodeId(1), NodeId(2)];
         let listeners = ids.map(|_| TcpIncoming::bind(([127, 0, 0, 1], 0).into()).unwrap());
-        let addresses = ids.iter().zip(&listeners).map(|(id, it)| (*id, it.local_addr().unwrap()));
+        let addresses =
+            ids.iter().zip(&listeners).map(|(id, listener)| (*id, listener.local_addr().unwrap()));
         let shared = Arc::new(Shared {
             owner: watch::Sender::new(None),
             leading: ids.iter().map(|id| (*id, watch::Sender::new(None))).collect(),

@@ -86,7 +86,7 @@ async fn peers_at_two_gateways_are_in_one_tree_and_signal_to_each_other() {
     // refusal.
     let unlinked = v1::Open { role: v1::PeerRole::Consumer.into(), ..open("news", 3) };
     let mut unlinked = cluster.join(2, unlinked).await;
-    let assignment = unlinked.assigned(|it| !it.tracks.is_empty()).await;
+    let assignment = unlinked.assigned(|assignment| !assignment.tracks.is_empty()).await;
     let parent = source_peer(assignment.tracks[0].source.as_ref());
     let other = if parent == Some(hex(1)) { 2 } else { 1 };
     offer(&unlinked, other, 9).await;
@@ -113,7 +113,7 @@ async fn sessions_and_edges_stay_when_the_owner_changes() {
         // The newcomer connects to the gateway that does not own the shard.
         let newcomer = v1::Open { role: v1::PeerRole::Consumer.into(), ..open("news", id) };
         let mut newcomer = cluster.join(node, newcomer).await;
-        newcomer.assigned(|it| !it.tracks.is_empty()).await;
+        newcomer.assigned(|assignment| !assignment.tracks.is_empty()).await;
         for peer in [1, 2] {
             at.node_when("news", peer, |node| node.session).await;
         }
@@ -187,9 +187,9 @@ async fn without_an_owner_calls_can_be_retried_and_new_peers_wait() {
         cluster.shared.elect(Some(1));
     };
     let (mut newcomer, ()) = tokio::join!(newcomer, elect);
-    newcomer.assigned(|it| !it.tracks.is_empty()).await;
+    newcomer.assigned(|assignment| !assignment.tracks.is_empty()).await;
     // Its new session reported no edges, so it gets a new place in the tree.
-    again.assigned(|it| !it.tracks.is_empty()).await;
+    again.assigned(|assignment| !assignment.tracks.is_empty()).await;
     offer(&again, 1, 3).await;
     assert_eq!(signal(&mut root).await.attempt, 3);
     cluster.end().await;
@@ -202,7 +202,7 @@ async fn an_uncommitted_decision_is_made_again_from_the_records() {
     let (_root, child) = pair(&cluster).await;
     cluster.shared.fail(2);
     let mut newcomer = cluster.join(2, open("news", 3)).await;
-    newcomer.assigned(|it| !it.tracks.is_empty()).await;
+    newcomer.assigned(|assignment| !assignment.tracks.is_empty()).await;
     assert_eq!(cluster.shared.failures_left(), 0);
     let node = &cluster.nodes[1];
     for peer in [1, 2, 3] {
@@ -261,7 +261,7 @@ async fn signals_reach_a_session_from_any_node() {
         let answer = client(node).send(call).await.unwrap().into_inner();
         assert_eq!(answer.next_sequence, sequence + 1, "by node {node}");
     }
-    let all = |node: &v1::Node| node.health.is_some_and(|it| it.bytes_from_cdn == 4);
+    let all = |node: &v1::Node| node.health.is_some_and(|health| health.bytes_from_cdn == 4);
     cluster.nodes[1].node_when("news", 1, all).await;
     // When a call is forwarded to the session's node, the caller gets that node's refusal.
     let gap =

@@ -216,7 +216,8 @@ impl<Rt: AsyncRuntime> Cluster<Rt> {
         });
         let placement = Placement { node, group: GROUP, settings: self.settings };
         let network = self.fabric.network(node, GROUP);
-        let (log, snapshots) = (disk.log.clone(), disk.snapshots.clone());
+        let log = disk.log.clone();
+        let snapshots = disk.snapshots.clone();
         let group =
             Group::start(placement, network, log, snapshots, Journal::default()).await.unwrap();
         self.fabric.attach(node, group.inbound());

@@ -44,7 +44,7 @@ async fn a_node_with_an_older_copy_of_its_data_does_not_start() {
         let name = number.to_string();
         nodes[0].change(secret(&name)).await.unwrap();
     }
-    let knows = |node: &Cluster, count| node.meta().read(|_, it| it.secrets().len() == count);
+    let knows = |node: &Cluster, count| node.meta().read(|_, state| state.secrets().len() == count);
     until("the changes", || knows(&node, 20)).await;
     let count = |node: &Cluster| node.status().progress.get(&3).copied();
     let counted = count(&node);
@@ -109,7 +109,8 @@ async fn different_bootstrap_lists_are_reported() {
         tokio::spawn(start(config(dir.path(), &addresses[place], formation)))
     };
     // Each node is first in its own list, so each takes id 1.
-    let (first, second) = (start_with(0, &addresses), start_with(1, &turned));
+    let first = start_with(0, &addresses);
+    let second = start_with(1, &turned);
     for (starting, own) in [(first, &addresses), (second, &turned)] {
         let refused = tokio::time::timeout(TIMEOUT, starting).await.unwrap().unwrap();
         let refused = refused.err().unwrap();

@@ -31,12 +31,13 @@ async fn carry(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, delay: Duration)
 }
 
 async fn proxy(front: String, back: String, delay: Duration) {
-    let (listener, mut tasks) = (TcpListener::bind(front).await.unwrap(), JoinSet::new());
+    let listener = TcpListener::bind(front).await.unwrap();
+    let mut tasks = JoinSet::new();
     while let Ok((caller, _)) = listener.accept().await {
         let Ok(node) = TcpStream::connect(&back).await else { continue };
-        let [caller, node] = [caller, node].map(|it| {
-            it.set_nodelay(true).unwrap();
-            it.into_split()
+        let [caller, node] = [caller, node].map(|socket| {
+            socket.set_nodelay(true).unwrap();
+            socket.into_split()
         });
         tasks.spawn(carry(caller.0, node.1, delay));
         tasks.spawn(carry(node.0, caller.1, delay));
@@ -45,14 +46,15 @@ async fn proxy(front: String, back: String, delay: Duration) {
 
 /// Starts three nodes, each behind a proxy, and waits until they are ready.
 async fn behind_proxies(dir: &Path, round_trip: Duration) -> (Vec<Cluster>, Vec<JoinHandle<()>>) {
-    let (fronts, mut proxies) = (addresses(3), Vec::new());
+    let fronts = addresses(3);
+    let mut proxies = Vec::new();
     let starting = fronts.iter().zip(addresses(3)).map(|(front, back)| {
         let listen = Some(back.parse().unwrap());
         proxies.push(tokio::spawn(proxy(front.clone(), back, round_trip / 2)));
         start(ClusterConfig { listen, ..config(dir, front, Formation::Bootstrap(fronts.clone())) })
     });
     let nodes = futures::future::try_join_all(starting).await.unwrap();
-    until("all to be ready", || nodes.iter().all(|it| it.replicates())).await;
+    until("all to be ready", || nodes.iter().all(|node| node.replicates())).await;
     (nodes, proxies)
 }
 
@@ -72,7 +74,8 @@ async fn a_node_that_nobody_reaches_gives_up_its_groups_and_says_why() {
     let (nodes, proxies) = behind_proxies(dir.path(), Duration::ZERO).await;
     until("node 1 to lead", || nodes[0].leads() > 0).await;
     proxies[0].abort();
-    let says_why = || nodes[0].problem().is_some_and(|it| it.contains("this node from node 2"));
+    let says_why =
+        || nodes[0].problem().is_some_and(|problem| problem.contains("this node from node 2"));
     until("the others to take over", || {
         says_why() && nodes[0].leads() == 0 && nodes[1].replicates() && nodes[2].replicates()
     })

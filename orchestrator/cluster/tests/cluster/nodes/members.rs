@@ -63,7 +63,7 @@ async fn a_drained_node_leads_no_group_until_it_returns_to_service() {
     until("its neighbours", || {
         let neighbours = asked.neighbours();
         let neighbours = neighbours.borrow();
-        neighbours.values().filter(|it| it.reachable).count() == 2
+        neighbours.values().filter(|neighbour| neighbour.reachable).count() == 2
     })
     .await;
     asked.drain_node(1, false).await.unwrap();
@@ -92,12 +92,13 @@ async fn a_stopping_node_announces_it_and_hands_over_first() {
     let nodes = founded(dir.path(), &addresses).await;
     until("all three", || all_active(&nodes[0], &[1, 2, 3])).await;
     until("its share", || nodes[0].handle().leads() > 0).await;
-    let (ending, other) = (nodes[0].handle(), nodes[1].handle());
+    let ending = nodes[0].handle();
+    let other = nodes[1].handle();
     ending.publish_sessions(7);
     until("its word", || {
         let neighbours = other.neighbours();
         let neighbours = neighbours.borrow();
-        neighbours.get(&1).is_some_and(|it| it.status.sessions == 7)
+        neighbours.get(&1).is_some_and(|neighbour| neighbour.status.sessions == 7)
     })
     .await;
     let begun = Instant::now();
@@ -145,7 +146,7 @@ async fn impossible_changes_are_refused() {
     until("its absence", || {
         let neighbours = asked.neighbours();
         let neighbours = neighbours.borrow();
-        neighbours.get(&3).is_some_and(|it| !it.reachable)
+        neighbours.get(&3).is_some_and(|neighbour| !neighbour.reachable)
     })
     .await;
     assert!(matches!(asked.remove_node(2).await, Err(ChangeError::NoMajority { node: 2, .. })));

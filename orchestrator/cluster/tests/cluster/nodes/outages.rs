@@ -171,7 +171,8 @@ fn spawn_node(dir: &Path, address: &str, addresses: &[String]) -> Child {
 async fn serve_until_killed(arguments: &str) {
     let mut words = arguments.split(' ');
     let mut word = || words.next().unwrap();
-    let (dir, address) = (word(), word());
+    let dir = word();
+    let address = word();
     let addresses: Vec<String> = word().split(',').map(str::to_owned).collect();
     let config = config(Path::new(dir), address, Formation::Bootstrap(addresses));
     let _node = start(config).await.unwrap();
@@ -198,7 +199,8 @@ async fn killed_leaders_are_replaced_at_once() {
         until("all three", || all_active(&node, &[1, 2, 3])).await;
         let victim = round % 2 + 2;
         let neighbours = node.neighbours();
-        let there = || neighbours.borrow().get(&victim).is_some_and(|it| it.reachable);
+        let there =
+            || neighbours.borrow().get(&victim).is_some_and(|neighbour| neighbour.reachable);
         until("its presence", there).await;
         let deadline = Instant::now() + TIMEOUT;
         while node.meta().status().leader != Some(victim) {

@@ -79,8 +79,10 @@ pub(crate) fn all_led(cluster: &Cluster) -> bool {
 pub(crate) fn all_active(cluster: &Cluster, nodes: &[u64]) -> bool {
     cluster.meta().read(|_, state| {
         let known = state.nodes().iter();
-        let active: Vec<_> =
-            known.filter(|(_, it)| it.phase == NodePhase::Active).map(|(id, _)| id.0).collect();
+        let active: Vec<_> = known
+            .filter(|(_, record)| record.phase == NodePhase::Active)
+            .map(|(id, _)| id.0)
+            .collect();
         active == nodes
     })
 }

@@ -10,10 +10,11 @@ use super::support::{
 };
 
 async fn three() -> (TempDir, [ClusterConfig; 3], [Cluster; 3]) {
-    let (dir, addresses) = (tempfile::tempdir().unwrap(), addresses(3));
+    let dir = tempfile::tempdir().unwrap();
+    let addresses = addresses(3);
     let nodes = founded(dir.path(), &addresses).await;
     let is_ready = |node: &Cluster| {
-        all_active(node, &[1, 2, 3]) && node.meta().read(|_, it| it.format() >= RUNS_FORMAT)
+        all_active(node, &[1, 2, 3]) && node.meta().read(|_, state| state.format() >= RUNS_FORMAT)
     };
     until("all three", || nodes.iter().all(is_ready)).await;
     let formation = || Formation::Bootstrap(addresses.clone());
@@ -36,8 +37,9 @@ async fn set_back(
     node.shutdown().await;
     let copy = copied(&config.dir);
     let node = start(config.clone()).await.unwrap();
-    let newest_run =
-        |of: &Cluster| of.status().runs.iter().filter(|it| it.node == 2).map(|it| it.number).max();
+    let newest_run = |of: &Cluster| {
+        of.status().runs.iter().filter(|run| run.node == 2).map(|run| run.number).max()
+    };
     let before = count(&node);
     other.change(secret("seen")).await.unwrap();
     until("the witness", || count(&witness) > before && newest_run(&witness) == newest_run(&node))
@@ -69,7 +71,8 @@ async fn a_node_that_was_set_back_is_noticed_after_it_has_counted_further() {
     let handle = one.handle();
     let seen = set_back(&configs[1], two, one, &handle).await;
     let (two, three) = tokio::join!(start(configs[1].clone()), start(configs[2].clone()));
-    let (two, three) = (two.unwrap(), three.unwrap());
+    let two = two.unwrap();
+    let three = three.unwrap();
     let work = async {
         while count(&two) <= seen {
             drop(three.change(secret(&count(&two).to_string())).await);
@@ -83,8 +86,8 @@ async fn a_node_that_was_set_back_is_noticed_after_it_has_counted_further() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_state_differs_stops_and_the_others_continue() {
     let (_dir, configs, [one, two, three]) = three().await;
-    let (entry, at) =
-        (MetaEntry::new(1, secret("nowhere else")), LogPosition { term: 1, index: 1 });
+    let entry = MetaEntry::new(1, secret("nowhere else"));
+    let at = LogPosition { term: 1, index: 1 };
     two.meta().damage(|state| assert_eq!(state.apply(&entry, at), [Ok(())]));
     one.change(secret("everywhere")).await.unwrap();
     let fault = timeout(TIMEOUT, two.failed()).await.unwrap();

@@ -79,7 +79,7 @@ impl Cells {
         let table = self.table.borrow();
         let locality = &opened.profile.locality;
         // A guest that reloads returns to the cell that remembers its network.
-        let network = Some(locality.network()).filter(|it| opened.is_guest && *it != 0);
+        let network = Some(locality.network()).filter(|network| opened.is_guest && *network != 0);
         let party = Party::of(opened.peer, opened.role, locality);
         let lot = network.map_or(opened.peer, PeerId);
         self.get(
@@ -127,9 +127,12 @@ impl Channel {
         shard_of: impl Fn(u32) -> Option<&'a Arc<LocalShard>>,
     ) {
         let new = table.cells.iter().filter(|cell| self.cells.get(cell.number).is_none());
-        let new: Vec<_> = new.filter_map(|it| Some((it.number, shard_of(it.number)?))).collect();
         let new: Vec<_> =
-            new.into_iter().map(|(it, shard)| (self.cells.add(self, it, shard), shard)).collect();
+            new.filter_map(|cell| Some((cell.number, shard_of(cell.number)?))).collect();
+        let new: Vec<_> = new
+            .into_iter()
+            .map(|(number, shard)| (self.cells.add(self, number, shard), shard))
+            .collect();
         let before = self.cells.table.send_replace(Arc::clone(&table));
         self.cells.places.send_if_modified(|()| before.places.cells != table.places.cells);
         for (id, shard) in new {

@@ -85,7 +85,8 @@ impl Channel {
 
     /// Whether this is a streamer's channel between two shows.
     pub fn is_off_air(&self) -> bool {
-        let (origin, record) = (self.signer.status().origin, self.record.borrow());
+        let origin = self.signer.status().origin;
+        let record = self.record.borrow();
         let is_absent = matches!(origin.state, OriginState::Frozen | OriginState::Ended)
             || origin.state == OriginState::Unreachable && origin.problem.contains("HTTP 404");
         is_absent
@@ -96,8 +97,11 @@ impl Channel {
     /// Returns the number of viewers in the trees.
     pub fn peers(&self) -> u32 {
         let table = Arc::clone(&self.cells.table.borrow());
-        let others =
-            table.cells.iter().filter(|it| it.number > 0).map(|it| self.viewers_in(it.number));
+        let others = table
+            .cells
+            .iter()
+            .filter(|cell| cell.number > 0)
+            .map(|cell| self.viewers_in(cell.number));
         u32::try_from(self.viewers_in(0) + others.sum::<usize>()).unwrap_or(u32::MAX)
     }
 
@@ -157,9 +161,11 @@ impl Channel {
 
     /// Returns the cells whose records contain a peer. There are two while it moves.
     pub fn cells_with(&self, peer: PeerId) -> Vec<Arc<LocalCell>> {
-        let (states, mut cells) = (self.cell_states(), self.cells.all());
-        cells
-            .retain(|cell| states.read(cell.id.number, |it| it.peer(peer).is_some()) == Some(true));
+        let states = self.cell_states();
+        let mut cells = self.cells.all();
+        cells.retain(|cell| {
+            states.read(cell.id.number, |state| state.peer(peer).is_some()) == Some(true)
+        });
         cells
     }
 

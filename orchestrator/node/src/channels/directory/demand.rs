@@ -144,7 +144,9 @@ pub(super) struct SourceSelector {
 impl SourceSelector {
     /// Sends the sources to `sender` whenever they change, for as long as the future is polled.
     pub(super) async fn run(self, demand: watch::Receiver<Users>, sender: watch::Sender<Sources>) {
-        let (mut demand, mut sharing, begun) = (demand, Sharing::default(), Instant::now());
+        let mut demand = demand;
+        let mut sharing = Sharing::default();
+        let begun = Instant::now();
         loop {
             let users = *demand.borrow_and_update();
             let sources = self.sources(&users, self.shared(&mut sharing, begun.elapsed()));
@@ -182,7 +184,7 @@ impl SourceSelector {
         }
         let shared = states.read(0, |cell| {
             let edges = cell.peers().flat_map(|(peer, record)| {
-                record.edges.iter().map(move |it| (peer, it.track, it.edge.source))
+                record.edges.iter().map(move |placed| (peer, placed.track, placed.edge.source))
             });
             (cell.peer_count() < Sharing::ALL_FROM).then(|| sharing.update(edges, now))
         });
@@ -199,7 +201,8 @@ impl SourceSelector {
         };
         let demand = SignerDemand {
             viewers: users.here.is_there() || users.creators.is_there(),
-            is_small: shared.as_ref().is_some_and(|it| !it.twice) && !users.of_all.is_there(),
+            is_small: shared.as_ref().is_some_and(|shared| !shared.twice)
+                && !users.of_all.is_there(),
             nodes: users.nodes.is_there(),
             watchers: users.watchers.is_there(),
         };
@@ -209,14 +212,14 @@ impl SourceSelector {
         let nodes = nodes.filter_map(|node| self.ownership.versioned_transport(*node));
         let samples = users.creators.is_there();
         let selection = shared.map_or(Selection::All, |shared| Selection::Only {
-            tracks: shared.tracks.iter().map(|it| TrackIndex(it.0)).collect(),
+            tracks: shared.tracks.iter().map(|track| TrackIndex(track.0)).collect(),
             samples,
             trials: shared.twice,
         });
         let mirrors: Vec<_> = nodes.chain(external.map(|signer| (0, signer))).collect();
         let is_first = plan.work == Some(SignerWork::Sign) && !plan.is_second;
         Sources {
-            first_signer: mirrors.first().filter(|_| !is_first).map(|it| it.0),
+            first_signer: mirrors.first().filter(|_| !is_first).map(|mirror| mirror.0),
             is_second: plan.is_second,
             selection: (!users.of_all.is_there()).then_some(selection),
             work: plan.work.map(|work| match work {

@@ -140,7 +140,8 @@ impl Directory {
     /// Finishes the changes that make no progress, whenever this node leads the shard. An earlier owner
     /// can take its last step after this node has taken over.
     async fn finish_abandoned(self: Arc<Self>, shard: ShardId) {
-        let (mut leading, mut before) = (self.ownership.leading(shard), BTreeSet::new());
+        let mut leading = self.ownership.leading(shard);
+        let mut before = BTreeSet::new();
         while leading.wait_for(Option::is_some).await.is_ok() {
             let unfinished = self.registry.unfinished(shard);
             if !unfinished.is_disjoint(&before) {
@@ -255,7 +256,8 @@ impl Directory {
         let external_signer = signing::external_signer(&record, &self.origins)?;
         let origin = watch::Sender::new(record.origin());
         let signer_bytes = Arc::default();
-        let (mut client, read) = (self.origins.counting(&signer_bytes), origin.subscribe());
+        let mut client = self.origins.counting(&signer_bytes);
+        let read = origin.subscribe();
         if self.registry.accounts().customer_of(id.as_str()).is_some() {
             // The node's pass would open the operator's private streams to a customer.
             client = client.showing(None);
@@ -301,7 +303,8 @@ impl Directory {
         let first = channel.cells.add(&channel, 0, local);
         self.write().insert(id, Arc::clone(&channel));
         channel.spawn(choosing);
-        let (signer, registry) = (channel.signer.clone(), Arc::clone(&self.registry));
+        let signer = channel.signer.clone();
+        let registry = Arc::clone(&self.registry);
         channel.spawn(signing::keep_state(signer, registry, shard, line));
         local.owner.add(first, Arc::<Channel>::clone(&channel)).await;
         Ok(channel)

@@ -385,7 +385,9 @@ impl Directory {
         etag: &str,
         change: impl FnOnce(&mut ChannelRecord) -> Result<(), ChannelError> + Send + 'static,
     ) -> Result<Arc<Channel>, ChannelError> {
-        let (directory, id, etag) = (Arc::clone(self), id.clone(), etag.to_owned());
+        let directory = Arc::clone(self);
+        let id = id.clone();
+        let etag = etag.to_owned();
         run_to_completion(async move { directory.change(&id, &etag, change).await }).await
     }
 
@@ -433,7 +435,8 @@ impl Directory {
         event: Event,
     ) -> Result<(), ChannelError> {
         let directory = Arc::clone(self);
-        let (id, etag) = (id.clone(), etag.to_owned());
+        let id = id.clone();
+        let etag = etag.to_owned();
         run_to_completion(async move { directory.remove(&id, &etag, &event).await }).await
     }
 

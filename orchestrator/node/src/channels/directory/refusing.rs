@@ -22,7 +22,7 @@ impl Directory {
     /// Checks that a guest's channel is public. The cluster is not asked about an unknown name, and the
     /// guest does not learn whether a private channel has it.
     pub fn check_guest(&self, claims: &Claims) -> Result<(), AccessError> {
-        let is_public = |it: Arc<Channel>| it.record.borrow().policy.public();
+        let is_public = |channel: Arc<Channel>| channel.record.borrow().policy.public();
         let may = !is_guest_id(&claims.id) || self.find(&claims.channel).is_ok_and(is_public);
         may.then_some(()).ok_or(AccessError::NotPublic)
     }

@@ -46,7 +46,7 @@ impl Directory {
         let _changing = self.changing.write().await;
         for (shard, channels) in mine {
             self.sync(shard).await;
-            self.expect_room(channels.iter().map(|(it, _)| &it.record.id))?;
+            self.expect_room(channels.iter().map(|(stored, _)| &stored.record.id))?;
             let count = channels.len();
             self.registry.restore_channels(shard, channels).await?;
             self.sync(shard).await;

@@ -53,7 +53,8 @@ fn read_to_owner(message: wire::ToOwner) -> Result<ToOwner, Unreadable> {
 }
 
 fn change_in(change: wire::Change) -> Result<Change, Unreadable> {
-    let (peer, attachment) = (PeerId(change.peer), change.attachment);
+    let peer = PeerId(change.peer);
+    let attachment = change.attachment;
     let update = match change.kind.ok_or(Unreadable("a change"))? {
         change::Kind::Attached(attached) => {
             return attached_in(peer, attachment, attached).map(Change::Attached);
@@ -142,7 +143,7 @@ fn read_to_gateway(message: wire::ToGateway) -> Result<ToGateway, Unreadable> {
         },
         to_gateway::Kind::Assigned(assigned) => {
             let assignment = assigned.assignment.as_ref();
-            let assignment = assignment.and_then(|it| convert::assignment(it).ok());
+            let assignment = assignment.and_then(|assignment| convert::assignment(assignment).ok());
             ToGateway::Assigned {
                 cell: cell_in(&assigned.channel)?,
                 peer: PeerId(assigned.peer),
@@ -161,7 +162,8 @@ fn read_to_gateway(message: wire::ToGateway) -> Result<ToGateway, Unreadable> {
 
 fn admission_result_in(result: &wire::AdmissionResult) -> Result<ToGateway, Unreadable> {
     let cell = cell_in(&result.channel)?;
-    let (peer, attachment) = (PeerId(result.peer), result.attachment);
+    let peer = PeerId(result.peer);
+    let attachment = result.attachment;
     let refusal = match wire::Refusal::try_from(result.refusal) {
         Ok(wire::Refusal::Unspecified) => {
             return Ok(ToGateway::Admitted { cell, peer, attachment });

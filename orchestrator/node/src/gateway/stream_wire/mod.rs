@@ -73,7 +73,8 @@ mod tests {
             }],
             generation: Some(generation()),
         };
-        let (peer, attachment) = (PEER, 77);
+        let peer = PEER;
+        let attachment = 77;
         let update = |update| Change::Update { peer, attachment, update };
         let attached = |proven, sent_to_owner| {
             Change::Attached(Attached { session: session.clone(), proven, sent_to_owner })
@@ -149,7 +150,9 @@ mod tests {
 
     #[test]
     fn messages_of_owners_survive_encoding() {
-        let (cell, peer, attachment) = (news(), PEER, 77);
+        let cell = news();
+        let peer = PEER;
+        let attachment = 77;
         let assignment = core_::Assignment {
             generation: generation(),
             tracks: vec![core_::TrackAssignment {

@@ -33,7 +33,8 @@ pub(crate) fn to_owner_out(message: ToOwner) -> wire::ToOwner {
 fn change_out(seq: u64, cell: &core_::CellId, change: Change) -> wire::Change {
     let (peer, attachment, kind) = match change {
         Change::Attached(attached) => {
-            let (peer, attachment) = (attached.session.peer, attached.session.attachment);
+            let peer = attached.session.peer;
+            let attachment = attached.session.attachment;
             let attached = change::Kind::Attached(attached_out(&attached));
             (peer, attachment, attached)
         }

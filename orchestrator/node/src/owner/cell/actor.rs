@@ -236,8 +236,10 @@ impl CellActor {
         log: Arc<dyn Log>,
         published: watch::Sender<Summary>,
     ) -> Self {
-        let (cell, term) = (config.cell.clone(), config.term);
-        let (reader, of) = (Arc::clone(&log), cell.clone());
+        let cell = config.cell.clone();
+        let term = config.term;
+        let reader = Arc::clone(&log);
+        let of = cell.clone();
         let read_state = Box::new(move || reader.state(&of));
         Self {
             cell,
@@ -356,7 +358,8 @@ impl CellActor {
 }
 
 fn log_alarm(cell: &CellId, alarm: &Alarm) {
-    let (channel, cell) = (cell.channel.as_str(), cell.number);
+    let channel = cell.channel.as_str();
+    let cell = cell.number;
     match alarm {
         Alarm::RootsOverPolicy(budget) => {
             let region = budget.region.map(region_name);

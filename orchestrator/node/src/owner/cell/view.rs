@@ -77,7 +77,7 @@ impl CellActor {
 
     /// Returns the cell's trees as they are now. `None`: the engine has panicked.
     pub(super) fn trees(&mut self) -> Option<Trees> {
-        self.owner.ask(|it| Trees { generation: it.generation(), nodes: it.topology() })
+        self.owner.ask(|engine| Trees { generation: engine.generation(), nodes: engine.topology() })
     }
 
     /// Returns the figures of this cell alone. `None`: the engine has panicked.

@@ -56,10 +56,12 @@ async fn play(stream: Arc<Stream>, uri: String) {
 /// Compares each segment that a peer lists with the same segment at the origin.
 async fn compare(stream: &Stream, uri: String, local: String) {
     wait_for(&format!("a playlist of {stream:?}"), || async { read(&local).await.ok() }).await;
-    let (mut seen, mut expected) = (BTreeMap::new(), BTreeMap::new());
+    let mut seen = BTreeMap::new();
+    let mut expected = BTreeMap::new();
     let mut dates = 0;
     while seen.len() < SEGMENTS {
-        let (there, here) = (read(&uri).await.unwrap(), read(&local).await.unwrap());
+        let there = read(&uri).await.unwrap();
+        let here = read(&local).await.unwrap();
         dates += here.ranges.len();
         for range in &here.ranges {
             let known = there.ranges.contains(range) || stream.has_range(range);

@@ -228,7 +228,8 @@ impl Stream {
         let dated =
             self.dates == Dates::Each || (self.dates == Dates::Some && number.is_multiple_of(3));
         if dated {
-            let (minute, second) = (number / 120 % 60, number / 2 % 60);
+            let minute = number / 120 % 60;
+            let second = number / 2 % 60;
             let half = number % 2 * 5;
             writeln!(
                 text,

@@ -37,7 +37,8 @@ pub(crate) async fn read_master(uri: &str) -> Result<(Vec<String>, Vec<String>),
     let answer = client().get(uri).send().await?.error_for_status()?;
     let base = answer.url().clone();
     let text = answer.text().await?;
-    let (mut lines, mut uris) = (Vec::new(), Vec::new());
+    let mut lines = Vec::new();
+    let mut uris = Vec::new();
     for line in text.lines().map(str::trim).filter(|line| !line.is_empty()) {
         let own = attribute(line, "URI");
         let uri = own.as_deref().or_else(|| (!line.starts_with('#')).then_some(line));
@@ -70,7 +71,8 @@ pub(crate) async fn read(uri: &str) -> Result<View, reqwest::Error> {
     let answer = client.get(uri).send().await?.error_for_status()?;
     let mut reader = Reader { base: Some(answer.url().clone()), ..Reader::default() };
     let text = answer.text().await?;
-    let (mut segments, mut ranges) = (Vec::new(), BTreeSet::new());
+    let mut segments = Vec::new();
+    let mut ranges = BTreeSet::new();
     for line in text.lines().map(str::trim).filter(|line| !line.is_empty()) {
         let line = reader.substituted(line);
         if let Some(tag) = line.strip_prefix("#EXT") {
@@ -136,7 +138,8 @@ impl Reader {
         match name {
             "M3U" | "-X-VERSION" | "-X-TARGETDURATION" => {}
             "-X-DEFINE" => {
-                let (name, value) = (attribute(line, "NAME"), attribute(line, "VALUE"));
+                let name = attribute(line, "NAME");
+                let value = attribute(line, "VALUE");
                 self.variables.extend(name.zip(value));
             }
             "-X-MEDIA-SEQUENCE" => self.sequence = value.parse().unwrap(),
@@ -176,7 +179,8 @@ impl Reader {
             Some((uri, range)) => Some(hash(client, uri, range.as_deref()).await?),
             None => None,
         };
-        let (sequence, date) = (self.sequence, self.date);
+        let sequence = self.sequence;
+        let date = self.date;
         self.sequence += 1;
         self.date = date.map(|date| date + self.duration);
         Ok(Seen {

@@ -263,7 +263,8 @@ impl PeerService for NodeService {
         let (to_peer, stream) = mpsc::channel(64);
         let welcome = node_message::Kind::Welcome(self.welcome.clone());
         drop(to_peer.try_send(Ok(v1::NodeMessage { kind: Some(welcome) })));
-        let (book, peer) = (Arc::clone(&self.book), open.peer.clone());
+        let book = Arc::clone(&self.book);
+        let peer = open.peer.clone();
         {
             let mut peers = book.peers.lock().unwrap();
             let known = peers.entry(peer.clone()).or_default();

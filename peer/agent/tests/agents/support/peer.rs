@@ -21,7 +21,7 @@ impl Peer {
 
     /// Starts an agent on this runtime. It can have its own URL for the stream.
     pub(crate) async fn start_on(runtime: &Handle, node: &Node, source: Option<String>) -> Self {
-        Self::configured(runtime, node, |it| it.source = source).await
+        Self::configured(runtime, node, |config| config.source = source).await
     }
 
     pub(crate) async fn configured(

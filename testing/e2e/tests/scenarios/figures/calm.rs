@@ -57,8 +57,10 @@ struct BusyDisk {
 impl BusyDisk {
     fn start(path: &Path) -> Result<Self> {
         let mut file = File::create(path)?;
-        let (stop, written) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
-        let (stopped, count) = (Arc::clone(&stop), Arc::clone(&written));
+        let stop = Arc::new(AtomicBool::new(false));
+        let written = Arc::new(AtomicU64::new(0));
+        let stopped = Arc::clone(&stop);
+        let count = Arc::clone(&written);
         let thread = thread::spawn(move || {
             let piece = vec![0x5a_u8; PIECE];
             while !stopped.load(Ordering::Relaxed) {

@@ -36,7 +36,8 @@ fn a_peer_that_stops_reading_slows_no_sibling() -> Result<()> {
             tree.place(&parent).is_some_and(|place| place.children.len() == CHILDREN)
         })?;
         let place = tree.place(&parent).context("the parent's place")?;
-        let (track, mut siblings) = (place.track.clone(), place.children.clone());
+        let track = place.track.clone();
+        let mut siblings = place.children.clone();
         let frozen = siblings.pop().context("a child")?;
         for id in &siblings {
             scene.watch(id, 0)?;
@@ -62,8 +63,10 @@ fn latencies(
     stopped_ms: i64,
 ) -> Result<(Vec<f64>, Vec<f64>)> {
     let watched_ms = i64::try_from(WATCHED.as_millis())?;
-    let (from_ms, to_ms) = (stopped_ms - watched_ms, unix_ms() - 2000);
-    let (mut before, mut during) = (Vec::new(), Vec::new());
+    let from_ms = stopped_ms - watched_ms;
+    let to_ms = unix_ms() - 2000;
+    let mut before = Vec::new();
+    let mut during = Vec::new();
     for id in siblings {
         let stats = scene.peer(id)?.stats()?;
         ensure!(stats.playout.stalls == 0, "{id} stalled: {:?}", stats.playout);

@@ -18,8 +18,10 @@ fn newcomers_play_at_once_and_join_the_tree() -> Result<()> {
         let peer = scene.contributor("8mbit")?;
         scene.start_peers(&vec![peer.clone(); 4])?;
         scene.wait_for_tree("four peers", FORMING, |_| true)?;
-        let (mut session, mut playable, mut tree_byte, mut objects) =
-            (vec![], vec![], vec![], vec![]);
+        let mut session = vec![];
+        let mut playable = vec![];
+        let mut tree_byte = vec![];
+        let mut objects = vec![];
         for _ in 0..JOINS {
             scene.start_peers(std::slice::from_ref(&peer))?;
             let newcomer = scene.peers.last().context("the newcomer")?;

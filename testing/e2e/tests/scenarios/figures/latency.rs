@@ -55,8 +55,8 @@ fn objects_are_passed_on_before_they_are_whole() -> Result<()> {
         let hops = hops(&chain);
         scene.figures.record_sample("root_transfer_ms", &transfers)?;
         scene.figures.record_sample("hop_ms", &hops)?;
-        let (transfer, hop) =
-            (median(&transfers).context("transfers")?, median(&hops).context("hops")?);
+        let transfer = median(&transfers).context("transfers")?;
+        let hop = median(&hops).context("hops")?;
         ensure!(transfer > 400.0, "the root has a segment in {transfer} ms: nothing to see here");
         ensure!(hop < transfer / 5.0, "a hop adds {hop} ms of a transfer of {transfer} ms");
         Ok(())
@@ -76,7 +76,8 @@ fn form_chain(scene: &mut Scene) -> Result<Tree> {
 /// the playlist.
 fn record_detection(scene: &mut Scene) -> Result<()> {
     let from_ms = unix_ms() - 24_000;
-    let (mut detection, mut polls) = (Vec::new(), 0);
+    let mut detection = Vec::new();
+    let mut polls = 0;
     for request in scene.cdn.requests()?.iter().filter(|request| request.peer == SIGNER) {
         if request.is_playlist() {
             polls += u64::from(request.at_ms >= from_ms);

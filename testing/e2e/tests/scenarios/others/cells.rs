@@ -44,7 +44,11 @@ fn cells_are_added_and_merged_and_no_viewer_notices() -> Result<()> {
         let cells = cells(&tree);
         let other = cells.values().skip(1).max_by_key(|peers| peers.len()).context("a cell")?;
         let staying: Vec<_> = cells[&0].iter().take(2).chain(other.iter().take(2)).collect();
-        for id in cells.values().flat_map(|it| it.iter().rev()).filter(|id| !staying.contains(id)) {
+        for id in cells
+            .values()
+            .flat_map(|viewers| viewers.iter().rev())
+            .filter(|id| !staying.contains(id))
+        {
             scene.viewers.retain(|viewer| viewer.name() != id);
             let peer = scene.peers.iter_mut().find(|peer| peer.id == *id).context("a peer")?;
             peer.process.terminate(Duration::from_secs(30))?;

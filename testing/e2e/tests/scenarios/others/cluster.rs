@@ -73,7 +73,8 @@ fn the_owner_stands_still(scene: &mut Scene, stage: &mut Stage) -> Result<()> {
 }
 
 fn a_rolling_restart(scene: &mut Scene, stage: &mut Stage) -> Result<()> {
-    let (mut took, mut busiest) = (Vec::new(), 0);
+    let mut took = Vec::new();
+    let mut busiest = 0;
     for node in 0..scene.nodes.len() {
         wait_until_whole(scene)?;
         stage.remember(scene)?;

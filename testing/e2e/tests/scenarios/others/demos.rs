@@ -43,7 +43,7 @@ fn a_demo_of_three_nodes_survives_the_suggested_kill() -> Result<()> {
     espalier_e2e::Figures::new("demo_cluster").record("report", &report)?;
     let number = |key: &str| report.get(key).and_then(serde_json::Value::as_u64);
     ensure!(number("nodes") == Some(3), "{report}");
-    ensure!(number("failovers").is_some_and(|it| it > 0), "{report}");
+    ensure!(number("failovers").is_some_and(|count| count > 0), "{report}");
     ensure!(number("stalls") == Some(0), "{report}");
     ensure!(number("longest_gap_ms").is_some(), "{report}");
     expect_nothing_left("cluster", scene.path())

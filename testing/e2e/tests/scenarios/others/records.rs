@@ -35,7 +35,11 @@ fn end(scene: &mut Scene) -> Result<(Value, u64)> {
         peer.process.wait_for_end(Duration::from_secs(30))?;
     }
     let requests = scene.cdn.requests()?;
-    let logged = requests.iter().filter(|it| it.is_peer_media()).map(|it| it.bytes).sum();
+    let logged = requests
+        .iter()
+        .filter(|request| request.is_peer_media())
+        .map(|request| request.bytes)
+        .sum();
     Ok((ask(scene, &["report"])?["total"].clone(), logged))
 }
 
@@ -53,7 +57,7 @@ fn the_records_have_the_bytes_of_nginx_and_forecast_the_offload() -> Result<()> 
         eprintln!("nginx {logged}\nrecords {total}\nforecast {forecast}");
         let error = number(&total, "bytes_from_cdn")? / logged as f64 - 1.0;
         ensure!(error.abs() <= 0.001 && total["sessions"] == PEERS, "{total} beside {logged}");
-        let whole: u64 = scene.cdn.requests()?.iter().map(|it| it.bytes).sum();
+        let whole: u64 = scene.cdn.requests()?.iter().map(|request| request.bytes).sum();
         let share = (number(&total, "bytes_from_cdn")? + number(&total, "bytes_to_signers")?)
             / whole as f64;
         eprintln!("{share:.4} of the whole log");

@@ -111,7 +111,8 @@ fn join(scene: &Scene, channel: &str, origin: &str) -> Result<Vec<Peer>> {
 
 /// Compares what two players got. They may have begun and ended at other segments.
 fn compare(beside: &Outcomes, alone: &Outcomes) -> Result<()> {
-    let (beside, alone) = (by_run(beside)?, by_run(alone)?);
+    let beside = by_run(beside)?;
+    let alone = by_run(alone)?;
     ensure!(beside.keys().eq(alone.keys()), "other runs of the packager");
     let mut delivered = 0;
     for (run, alone) in &alone {
@@ -119,7 +120,8 @@ fn compare(beside: &Outcomes, alone: &Outcomes) -> Result<()> {
         let bounds = |got: &BTreeMap<u64, _>| Some((*got.keys().next()?, *got.keys().last()?));
         let (one, other) = bounds(beside).zip(bounds(alone)).context("no segment")?;
         for number in one.0.max(other.0)..=one.1.min(other.1) {
-            let (got, expected) = (beside.get(&number), alone.get(&number));
+            let got = beside.get(&number);
+            let expected = alone.get(&number);
             delivered += usize::from(matches!(got, Some(Ok(_))));
             ensure!(
                 got == expected,

@@ -68,7 +68,8 @@ fn expect_return(scene: &mut Scene, before: &Before) -> Result<()> {
     eprintln!("{}", back.describe());
     scene.figures.record("back_in_the_tree_ms", u64::try_from(took.as_millis())?)?;
     ensure!(public_keys(scene)? == before.public_keys, "the channel's keys changed");
-    let (then, now) = (before.tree.edges(), back.edges());
+    let then = before.tree.edges();
+    let now = back.edges();
     ensure!(then == now, "edges changed:\nbefore {then:?}\nafter {now:?}");
     Ok(())
 }

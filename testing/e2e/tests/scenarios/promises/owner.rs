@@ -19,7 +19,9 @@ pub(crate) fn kill_owners(name: &str, setup: Setup) -> Result<()> {
         let mut stage = Stage::set(scene)?;
         let load = stage.load(scene)?;
         let kills = times("ESPALIER_E2E_KILLS", 2);
-        let (mut home, mut last, mut all) = (Vec::new(), Vec::new(), Vec::new());
+        let mut home = Vec::new();
+        let mut last = Vec::new();
+        let mut all = Vec::new();
         for kill in 0..kills {
             wait_until_whole(scene)?;
             stage.remember(scene)?;
@@ -44,7 +46,7 @@ pub(crate) fn kill_owners(name: &str, setup: Setup) -> Result<()> {
         wait_until_whole(scene)?;
         stage.expect_same_edges(&scene.cli)?;
         let joins: u64 = load.iter().map(espalier_e2e::joiner::Load::joins).sum();
-        ensure!(load.iter().all(|it| it.joins() > 0), "a group was not under load");
+        ensure!(load.iter().all(|joiner| joiner.joins() > 0), "a group was not under load");
         drop(load);
         scene.figures.record("kills", kills)?;
         scene.figures.record("loaded_groups", stage.doors.len())?;
