@@ -117,7 +117,6 @@ impl<L: SignerLookup> StatementService<L> {
     }
 }
 
-#[tonic::async_trait]
 impl<L: SignerLookup> SignerService for StatementService<L> {
     async fn get_signer(
         &self,

@@ -61,7 +61,6 @@ fn channel(id: &str) -> v1::Channel {
     }
 }
 
-#[tonic::async_trait]
 impl ChannelService for FakeNode {
     type StreamChannelsStream = futures::stream::Empty<Result<v1::ListChannelsResponse, Status>>;
 
@@ -256,7 +255,6 @@ fn topology(with_child: bool) -> v1::Topology {
     v1::Topology { generation: None, nodes, ..v1::Topology::default() }
 }
 
-#[tonic::async_trait]
 impl TopologyService for FakeNode {
     async fn get_topology(
         &self,

@@ -20,7 +20,7 @@ mod tests;
 
 use std::sync::Arc;
 
-use espalier_orchestrator_api::services::{MAX_REQUEST, Opaque};
+use espalier_orchestrator_api::services::MAX_REQUEST;
 use espalier_orchestrator_api::{Additions, NodeParts, grpc_service};
 use espalier_orchestrator_node::clock::unix_ms;
 use espalier_proto::v1::rehearsal_service_server::RehearsalServiceServer;
@@ -37,7 +37,7 @@ const ROOM_SHIFT: u32 = 40;
 /// Adds rehearsals to a node.
 pub fn install(node: &NodeParts<'_>, additions: &mut Additions) {
     let lobby = Lobby { directory: Arc::clone(node.directory), access: Arc::clone(node.access) };
-    let api = RehearsalApi { lobby: lobby.clone(), channels: Opaque::new(node.channel_api()) };
+    let api = RehearsalApi { lobby: lobby.clone(), channels: node.channel_api() };
     let service = grpc_service!(RehearsalServiceServer::new(api), MAX_REQUEST);
     additions.public_services.add_service(service.clone());
     additions.node_services.add_service(service);

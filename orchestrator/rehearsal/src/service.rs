@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use espalier_orchestrator_api::services::resource::{channel_id, named_in};
-use espalier_orchestrator_api::services::{ChannelApi, Opaque, invalid};
+use espalier_orchestrator_api::services::{ChannelApi, invalid};
 use espalier_orchestrator_core::{ChannelId, PolicyDraft};
 use espalier_orchestrator_node::access::{Caller, ClientAddress};
 use espalier_orchestrator_node::channels::ChannelError;
@@ -34,7 +34,7 @@ type Answer = Result<Response<v1::Rehearsal>, Status>;
 /// Implements the service.
 pub(crate) struct RehearsalApi {
     pub(crate) lobby: Lobby,
-    pub(crate) channels: Opaque<ChannelApi>,
+    pub(crate) channels: ChannelApi,
 }
 
 impl RehearsalApi {
@@ -91,7 +91,6 @@ impl RehearsalApi {
     }
 }
 
-#[tonic::async_trait]
 impl RehearsalService for RehearsalApi {
     async fn create_rehearsal(&self, request: Request<v1::CreateRehearsalRequest>) -> Answer {
         let id = channel_id("channel", &request.get_ref().channel)?;

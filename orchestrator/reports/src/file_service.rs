@@ -33,7 +33,6 @@ impl FileService {
     }
 }
 
-#[tonic::async_trait]
 impl RecordFileService for FileService {
     async fn list_record_files(
         &self,

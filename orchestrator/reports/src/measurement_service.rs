@@ -102,7 +102,6 @@ impl MeasurementApi {
     }
 }
 
-#[tonic::async_trait]
 impl MeasurementService for MeasurementApi {
     async fn measure(
         &self,

@@ -82,7 +82,6 @@ impl ReportApi {
     }
 }
 
-#[tonic::async_trait]
 impl ReportService for ReportApi {
     async fn get_report(
         &self,

@@ -20,7 +20,7 @@ use axum::body::Bytes;
 use axum::response::{IntoResponse as _, Response};
 use espalier_orchestrator_api::lookup::StreamHost;
 use espalier_orchestrator_api::privacy::Privacy;
-use espalier_orchestrator_api::services::{ChannelApi, Opaque};
+use espalier_orchestrator_api::services::ChannelApi;
 use espalier_orchestrator_api::{Additions, NodeParts};
 use espalier_orchestrator_node::access::Access;
 use espalier_orchestrator_node::channels::StreamUrl;
@@ -62,7 +62,7 @@ pub(crate) struct WebsiteHost {
     directory: Arc<Directory>,
     access: Arc<Access>,
     privacy: Arc<Privacy>,
-    api: Opaque<ChannelApi>,
+    api: ChannelApi,
     guesses: tokio::sync::Mutex<Guesses>,
     /// The posters that were asked for, so that a crowd shares one copy.
     posters: tokio::sync::Mutex<HashMap<String, Bytes>>,
@@ -95,7 +95,7 @@ impl WebsiteHost {
             directory: Arc::clone(node.directory),
             access: Arc::clone(node.access),
             privacy: Arc::clone(node.privacy),
-            api: Opaque::new(node.channel_api()),
+            api: node.channel_api(),
             guesses: Default::default(),
             posters: Default::default(),
             web_server: config.web_server.as_ref().map(|server| server.url.clone()),

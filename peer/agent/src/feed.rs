@@ -232,7 +232,6 @@ mod tests {
     /// A signer that gives the test a sender for each feed that is opened.
     struct Puppet(mpsc::Sender<Words>);
 
-    #[tonic::async_trait]
     impl SignerService for Puppet {
         async fn get_signer(
             &self,

@@ -221,18 +221,17 @@ pub mod cell_service_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with CellServiceServer.
-    #[async_trait]
     pub trait CellService: std::marker::Send + std::marker::Sync + 'static {
         /// The owner of cell 0 calls this regularly at each node that owns other cells of the channel. It can be retried.
-        async fn exchange_figures(
+        fn exchange_figures(
             &self,
             request: tonic::Request<super::CellShares>,
-        ) -> std::result::Result<tonic::Response<super::CellSummaries>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::CellSummaries>, tonic::Status>> + std::marker::Send;
         /// Each node with devices in a rehearsal calls this regularly at the channel's owner. It can be retried. Since format 5.
-        async fn observe(
+        fn observe(
             &self,
             request: tonic::Request<super::ObserveRequest>,
-        ) -> std::result::Result<tonic::Response<super::ObserveResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::ObserveResponse>, tonic::Status>> + std::marker::Send;
     }
     /// The messages between the owners of a channel's cells. Only the listener for other nodes serves them. Since format 3.
     #[derive(Debug)]
@@ -864,7 +863,6 @@ pub mod gateway_link_service_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with GatewayLinkServiceServer.
-    #[async_trait]
     pub trait GatewayLinkService: std::marker::Send + std::marker::Sync + 'static {
         /// Server streaming response type for the Link method.
         type LinkStream: tonic::codegen::tokio_stream::Stream<
@@ -880,16 +878,16 @@ pub mod gateway_link_service_server {
         /// was not acknowledged. Receiving a message twice does no harm.
         ///
         /// UNAVAILABLE: the node does not own the shard.
-        async fn link(
+        fn link(
             &self,
             request: tonic::Request<tonic::Streaming<super::ToOwner>>,
-        ) -> std::result::Result<tonic::Response<Self::LinkStream>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<Self::LinkStream>, tonic::Status>> + std::marker::Send;
         /// Forwards signals between peers at different gateways, in order. Signals that are lost with the stream are not
         /// sent again: the peers start a new attempt to connect.
-        async fn signals(
+        fn signals(
             &self,
             request: tonic::Request<tonic::Streaming<super::ForwardedSignal>>,
-        ) -> std::result::Result<tonic::Response<()>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<()>, tonic::Status>> + std::marker::Send;
     }
     /// The messages between the gateway of one node and the owner of a shard on another node, and between gateways. Only
     /// the listener for other nodes serves them.
@@ -1757,7 +1755,6 @@ pub mod raft_service_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with RaftServiceServer.
-    #[async_trait]
     pub trait RaftService: std::marker::Send + std::marker::Sync + 'static {
         /// Server streaming response type for the Append method.
         type AppendStream: tonic::codegen::tokio_stream::Stream<
@@ -1768,32 +1765,32 @@ pub mod raft_service_server {
         /// Replicates entries of one group from its leader, in order, with many requests in flight. The answers have the
         /// same order. The first message only names the destination. The stream ends with the first answer that is not a
         /// success.
-        async fn append(
+        fn append(
             &self,
             request: tonic::Request<tonic::Streaming<super::RaftMessage>>,
-        ) -> std::result::Result<tonic::Response<Self::AppendStream>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<Self::AppendStream>, tonic::Status>> + std::marker::Send;
         /// An append without entries. It uses another connection than Append, so that it never waits for entries.
-        async fn heartbeat(
+        fn heartbeat(
             &self,
             request: tonic::Request<super::RaftMessage>,
-        ) -> std::result::Result<tonic::Response<super::RaftMessage>, tonic::Status>;
-        async fn vote(
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::RaftMessage>, tonic::Status>> + std::marker::Send;
+        fn vote(
             &self,
             request: tonic::Request<super::RaftMessage>,
-        ) -> std::result::Result<tonic::Response<super::RaftMessage>, tonic::Status>;
-        async fn pre_vote(
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::RaftMessage>, tonic::Status>> + std::marker::Send;
+        fn pre_vote(
             &self,
             request: tonic::Request<super::RaftMessage>,
-        ) -> std::result::Result<tonic::Response<super::RaftMessage>, tonic::Status>;
-        async fn transfer(
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::RaftMessage>, tonic::Status>> + std::marker::Send;
+        fn transfer(
             &self,
             request: tonic::Request<super::RaftMessage>,
-        ) -> std::result::Result<tonic::Response<super::RaftMessage>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::RaftMessage>, tonic::Status>> + std::marker::Send;
         /// Sends a complete snapshot: the leader's vote and the snapshot's metadata, then its content.
-        async fn snapshot(
+        fn snapshot(
             &self,
             request: tonic::Request<tonic::Streaming<super::SnapshotPart>>,
-        ) -> std::result::Result<tonic::Response<super::RaftMessage>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::RaftMessage>, tonic::Status>> + std::marker::Send;
         /// Server streaming response type for the Presence method.
         type PresenceStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::PresenceReply, tonic::Status>,
@@ -1802,51 +1799,51 @@ pub mod raft_service_server {
             + 'static;
         /// Stays open, so that the caller notices when the connection breaks. The node sends its status at once, and later
         /// when it has changed. It may omit intermediate changes.
-        async fn presence(
+        fn presence(
             &self,
             request: tonic::Request<super::PresenceRequest>,
-        ) -> std::result::Result<tonic::Response<Self::PresenceStream>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<Self::PresenceStream>, tonic::Status>> + std::marker::Send;
         /// A founder with an empty disk calls this before it starts, to learn what the other founders know about it.
         /// Founders that have not started either answer too. A node with data calls it to learn `progress`.
         ///
         /// FAILED_PRECONDITION: the node has the key of another cluster.
-        async fn founder(
+        fn founder(
             &self,
             request: tonic::Request<super::FounderRequest>,
-        ) -> std::result::Result<tonic::Response<super::FounderReply>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::FounderReply>, tonic::Status>> + std::marker::Send;
         /// Proposes an entry of the meta group. The leader replaces the term in the entry with its own. Another node
         /// forwards the proposal to the leader. Retrying is safe, because repeating an operation of the meta group changes
         /// nothing.
         ///
         /// UNAVAILABLE: the node is not the leader and cannot reach it.
         /// ABORTED: the outcome is unknown.
-        async fn propose(
+        fn propose(
             &self,
             request: tonic::Request<super::RaftMessage>,
-        ) -> std::result::Result<tonic::Response<super::RaftMessage>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::RaftMessage>, tonic::Status>> + std::marker::Send;
         /// Returns a log index. A node that has applied the log up to it has everything that was committed before the call.
         ///
         /// UNAVAILABLE: the node is not the leader, or no majority answers.
-        async fn read_index(
+        fn read_index(
             &self,
             request: tonic::Request<super::RaftMessage>,
-        ) -> std::result::Result<tonic::Response<super::ReadIndexReply>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::ReadIndexReply>, tonic::Status>> + std::marker::Send;
         /// Gives a new node its id. The node answers when it has stored the id. With node 0, it only answers whether it
         /// could join.
         ///
         /// ALREADY_EXISTS: the node already has another id.
         /// FAILED_PRECONDITION: it has the key of another cluster.
-        async fn invite(
+        fn invite(
             &self,
             request: tonic::Request<super::InviteRequest>,
-        ) -> std::result::Result<tonic::Response<super::InviteReply>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::InviteReply>, tonic::Status>> + std::marker::Send;
         /// A gateway without an id asks to be added. The node that it asks invites it. Since format 3.
         ///
         /// FAILED_PRECONDITION: the gateway cannot be added; the message says why.
-        async fn add_gateway(
+        fn add_gateway(
             &self,
             request: tonic::Request<super::AddGatewayRequest>,
-        ) -> std::result::Result<tonic::Response<super::AddGatewayReply>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::AddGatewayReply>, tonic::Status>> + std::marker::Send;
     }
     /// The Raft messages between nodes. Only the listener for other nodes serves them.
     ///
@@ -2786,36 +2783,35 @@ pub mod record_file_service_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with RecordFileServiceServer.
-    #[async_trait]
     pub trait RecordFileService: std::marker::Send + std::marker::Sync + 'static {
-        async fn list_record_files(
+        fn list_record_files(
             &self,
             request: tonic::Request<super::ListRecordFilesRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::ListRecordFilesResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// NOT_FOUND: the file was merged or has expired since it was listed.
-        async fn read_record_file(
+        fn read_record_file(
             &self,
             request: tonic::Request<super::ReadRecordFileRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::ReadRecordFileResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Keeps a file of a gateway. Since release 0.4.
-        async fn keep_record_file(
+        fn keep_record_file(
             &self,
             request: tonic::Request<super::KeepRecordFileRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::KeepRecordFileResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Takes events of CMCD whose session this node follows. Since release 0.4.
-        async fn add_cmcd(
+        fn add_cmcd(
             &self,
             request: tonic::Request<super::AddCmcdRequest>,
-        ) -> std::result::Result<tonic::Response<super::AddCmcdResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::AddCmcdResponse>, tonic::Status>> + std::marker::Send;
     }
     /// The files with the records of a node, for another node that makes a report. All calls can be retried.
     #[derive(Debug)]

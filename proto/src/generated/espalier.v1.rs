@@ -1007,7 +1007,6 @@ pub mod peer_service_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with PeerServiceServer.
-    #[async_trait]
     pub trait PeerService: std::marker::Send + std::marker::Sync + 'static {
         /// Server streaming response type for the Session method.
         type SessionStream: tonic::codegen::tokio_stream::Stream<
@@ -1016,10 +1015,10 @@ pub mod peer_service_server {
             + std::marker::Send
             + 'static;
         /// Opens a session. Requires a viewer token in the header `authorization: Bearer TOKEN`.
-        async fn session(
+        fn session(
             &self,
             request: tonic::Request<tonic::Streaming<super::PeerMessage>>,
-        ) -> std::result::Result<tonic::Response<Self::SessionStream>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<Self::SessionStream>, tonic::Status>> + std::marker::Send;
         /// Server streaming response type for the Attach method.
         type AttachStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::NodeMessage, tonic::Status>,
@@ -1029,10 +1028,10 @@ pub mod peer_service_server {
         /// Opens a session for a peer that cannot stream requests, such as a browser (gRPC-Web). The node's messages arrive
         /// on this stream. The peer sends its own messages with Send. Requires the same header as Session. The session ends
         /// with this stream. To open a new one, the peer calls Attach again.
-        async fn attach(
+        fn attach(
             &self,
             request: tonic::Request<super::AttachRequest>,
-        ) -> std::result::Result<tonic::Response<Self::AttachStream>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<Self::AttachStream>, tonic::Status>> + std::marker::Send;
         /// Sends messages of a peer that called Attach. Any node accepts the call and forwards it to the node that has the
         /// session. No token is needed, because only the peer knows the name of the session.
         ///
@@ -1042,10 +1041,10 @@ pub mod peer_service_server {
         /// NOT_FOUND (reason SESSION_ENDED): the session has ended. Its stream contains the reason.
         /// OUT_OF_RANGE (reason SEQUENCE_GAP): earlier messages are missing.
         /// RESOURCE_EXHAUSTED: too many messages wait to be processed. Try again later.
-        async fn send(
+        fn send(
             &self,
             request: tonic::Request<super::SendRequest>,
-        ) -> std::result::Result<tonic::Response<super::SendResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::SendResponse>, tonic::Status>> + std::marker::Send;
     }
     /// The session between a peer and a node of the orchestrator.
     ///
@@ -1701,12 +1700,11 @@ pub mod topology_service_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with TopologyServiceServer.
-    #[async_trait]
     pub trait TopologyService: std::marker::Send + std::marker::Sync + 'static {
-        async fn get_topology(
+        fn get_topology(
             &self,
             request: tonic::Request<super::GetTopologyRequest>,
-        ) -> std::result::Result<tonic::Response<super::Topology>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::Topology>, tonic::Status>> + std::marker::Send;
         /// Server streaming response type for the WatchTopology method.
         type WatchTopologyStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::Topology, tonic::Status>,
@@ -1715,21 +1713,21 @@ pub mod topology_service_server {
             + 'static;
         /// Streams the topology: first the current one, then the new one after changes, at most every 250 ms. A client that
         /// reads slowly misses intermediate states. After 20 seconds without a change, the state is sent again.
-        async fn watch_topology(
+        fn watch_topology(
             &self,
             request: tonic::Request<super::WatchTopologyRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<Self::WatchTopologyStream>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Checks the planner's invariants on the live state.
-        async fn check_topology(
+        fn check_topology(
             &self,
             request: tonic::Request<super::CheckTopologyRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::CheckTopologyResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
     }
     /// The trees of a channel, as its planner sees them. Requires an API token with the scope `channels:read`. All calls
     /// can be retried.
@@ -2571,12 +2569,11 @@ pub mod cluster_service_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ClusterServiceServer.
-    #[async_trait]
     pub trait ClusterService: std::marker::Send + std::marker::Sync + 'static {
-        async fn get_cluster(
+        fn get_cluster(
             &self,
             request: tonic::Request<super::GetClusterRequest>,
-        ) -> std::result::Result<tonic::Response<super::Cluster>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::Cluster>, tonic::Status>> + std::marker::Send;
         /// Server streaming response type for the WatchCluster method.
         type WatchClusterStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::Cluster, tonic::Status>,
@@ -2585,13 +2582,13 @@ pub mod cluster_service_server {
             + 'static;
         /// Streams the cluster: first as GetCluster returns it with `local`, then again after changes. The node checks for
         /// changes once a second. A client that reads slowly misses intermediate states.
-        async fn watch_cluster(
+        fn watch_cluster(
             &self,
             request: tonic::Request<super::WatchClusterRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<Self::WatchClusterStream>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Adds a node. The node must run with an empty data directory and wait to be added. The call returns when the
         /// node's id is committed, before the node has caught up. Repeating it while the node is joining returns the same
         /// node.
@@ -2600,37 +2597,37 @@ pub mod cluster_service_server {
         /// FAILED_PRECONDITION: the node belongs to a cluster or cannot join this one, or a node that had this address is
         /// still being removed.
         /// UNAVAILABLE: the node does not answer.
-        async fn add_node(
+        fn add_node(
             &self,
             request: tonic::Request<super::AddNodeRequest>,
-        ) -> std::result::Result<tonic::Response<super::ClusterNode>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::ClusterNode>, tonic::Status>> + std::marker::Send;
         /// Removes a node. The call returns when this is committed. The node's id is never used again.
         ///
         /// NOT_FOUND: there is no such node, or it has already been removed.
         /// FAILED_PRECONDITION: the remaining nodes would have no reachable majority.
-        async fn remove_node(
+        fn remove_node(
             &self,
             request: tonic::Request<super::RemoveNodeRequest>,
-        ) -> std::result::Result<tonic::Response<super::ClusterNode>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::ClusterNode>, tonic::Status>> + std::marker::Send;
         /// Transfers the leadership of a group to another node, once. The call returns when that node leads. The cluster may
         /// transfer the leadership again later to distribute the leaders evenly.
         ///
         /// FAILED_PRECONDITION: the other node does not vote in the group, lacks too much of its log, cannot be reached, or
         /// must not lead any group.
-        async fn transfer_shard(
+        fn transfer_shard(
             &self,
             request: tonic::Request<super::TransferShardRequest>,
-        ) -> std::result::Result<tonic::Response<super::Shard>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::Shard>, tonic::Status>> + std::marker::Send;
         /// Drains a node before a planned stop: it hands over its groups and sessions and gets no new ones. With `undo`, the
         /// call puts the node back into service. It returns when the change is committed. The node is drained when `leads`
         /// and `sessions` are 0. It stays drained when it restarts.
         ///
         /// NOT_FOUND: there is no such node.
         /// FAILED_PRECONDITION: the node is joining or being removed, or no other node can take over.
-        async fn drain_node(
+        fn drain_node(
             &self,
             request: tonic::Request<super::DrainNodeRequest>,
-        ) -> std::result::Result<tonic::Response<super::ClusterNode>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::ClusterNode>, tonic::Status>> + std::marker::Send;
         /// Server streaming response type for the Backup method.
         type BackupStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::BackupPart, tonic::Status>,
@@ -2640,20 +2637,20 @@ pub mod cluster_service_server {
         /// Streams a backup: the channels with their policies and keys, the keys that the nodes share, and the API tokens.
         /// It contains everything that was committed before the call. It does not contain trees and sessions, because the
         /// peers restore them. It is encrypted with the cluster's key.
-        async fn backup(
+        fn backup(
             &self,
             request: tonic::Request<super::BackupRequest>,
-        ) -> std::result::Result<tonic::Response<Self::BackupStream>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<Self::BackupStream>, tonic::Status>> + std::marker::Send;
         /// Restores one part of a backup. The first part must be restored first, the others in any order. Restoring a part
         /// again changes nothing.
         ///
         /// FAILED_PRECONDITION: the backup was made with the key of another cluster, or this cluster has channels of its
         /// own.
         /// RESOURCE_EXHAUSTED: the backup has more channels than a node accepts (`limits.max_channels`).
-        async fn restore(
+        fn restore(
             &self,
             request: tonic::Request<super::RestoreRequest>,
-        ) -> std::result::Result<tonic::Response<super::RestoreResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::RestoreResponse>, tonic::Status>> + std::marker::Send;
     }
     /// The nodes of a cluster, and the Raft groups that they replicate.
     ///
@@ -3679,79 +3676,78 @@ pub mod access_service_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with AccessServiceServer.
-    #[async_trait]
     pub trait AccessService: std::marker::Send + std::marker::Sync + 'static {
         /// ALREADY_EXISTS: a token with this name exists.
         /// PERMISSION_DENIED: the new token would have more rights than the caller's.
         /// FAILED_PRECONDITION: a node runs an older release that does not support this token.
-        async fn create_api_token(
+        fn create_api_token(
             &self,
             request: tonic::Request<super::CreateApiTokenRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::CreateApiTokenResponse>,
             tonic::Status,
-        >;
-        async fn list_api_tokens(
+        >> + std::marker::Send;
+        fn list_api_tokens(
             &self,
             request: tonic::Request<super::ListApiTokensRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::ListApiTokensResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Also revokes the first admin token ("admin") and the tokens in `api_tokens_file`.
         ///
         /// NOT_FOUND: there is no token with this name.
         /// PERMISSION_DENIED: the token has more rights than the caller's.
         /// FAILED_PRECONDITION: this is the last token with `auth:write` for all channels.
-        async fn revoke_api_token(
+        fn revoke_api_token(
             &self,
             request: tonic::Request<super::RevokeApiTokenRequest>,
-        ) -> std::result::Result<tonic::Response<()>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<()>, tonic::Status>> + std::marker::Send;
         /// Creates a customer. This and the other changes of customers require all scopes for all channels.
         ///
         /// ALREADY_EXISTS: a customer has this name, or a prefix that overlaps with this one.
-        async fn create_customer(
+        fn create_customer(
             &self,
             request: tonic::Request<super::CreateCustomerRequest>,
-        ) -> std::result::Result<tonic::Response<super::Customer>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::Customer>, tonic::Status>> + std::marker::Send;
         /// A customer's token gets only its own customer.
-        async fn list_customers(
+        fn list_customers(
             &self,
             request: tonic::Request<super::ListCustomersRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::ListCustomersResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Replaces the limits that the request sets. Channels and viewers above a new limit stay.
-        async fn update_customer(
+        fn update_customer(
             &self,
             request: tonic::Request<super::UpdateCustomerRequest>,
-        ) -> std::result::Result<tonic::Response<super::Customer>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::Customer>, tonic::Status>> + std::marker::Send;
         /// Deletes a customer with its API tokens, issuers and webhooks.
         ///
         /// FAILED_PRECONDITION: the customer has channels.
-        async fn delete_customer(
+        fn delete_customer(
             &self,
             request: tonic::Request<super::DeleteCustomerRequest>,
-        ) -> std::result::Result<tonic::Response<()>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<()>, tonic::Status>> + std::marker::Send;
         /// Trusts a public key to sign viewer tokens for the channels of the caller's token. Requires `tokens:issue` too.
-        async fn create_issuer(
+        fn create_issuer(
             &self,
             request: tonic::Request<super::CreateIssuerRequest>,
-        ) -> std::result::Result<tonic::Response<super::Issuer>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::Issuer>, tonic::Status>> + std::marker::Send;
         /// Does not list the issuers in the nodes' configuration files.
-        async fn list_issuers(
+        fn list_issuers(
             &self,
             request: tonic::Request<super::ListIssuersRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::ListIssuersResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// From then on, the issuer's tokens open no sessions.
-        async fn delete_issuer(
+        fn delete_issuer(
             &self,
             request: tonic::Request<super::DeleteIssuerRequest>,
-        ) -> std::result::Result<tonic::Response<()>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<()>, tonic::Status>> + std::marker::Send;
     }
     /// API tokens and their rights, customers, and issuers of viewer tokens.
     ///
@@ -5614,31 +5610,30 @@ pub mod channel_service_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ChannelServiceServer.
-    #[async_trait]
     pub trait ChannelService: std::marker::Send + std::marker::Sync + 'static {
         /// \[channels:write\] Creates a channel.
-        async fn create_channel(
+        fn create_channel(
             &self,
             request: tonic::Request<super::CreateChannelRequest>,
-        ) -> std::result::Result<tonic::Response<super::Channel>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::Channel>, tonic::Status>> + std::marker::Send;
         /// \[channels:write\] Creates up to 1,000 channels. Each one succeeds or fails by itself.
-        async fn batch_create_channels(
+        fn batch_create_channels(
             &self,
             request: tonic::Request<super::BatchCreateChannelsRequest>,
-        ) -> std::result::Result<tonic::Response<super::BatchResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::BatchResponse>, tonic::Status>> + std::marker::Send;
         /// \[channels:read\] Returns a channel.
-        async fn get_channel(
+        fn get_channel(
             &self,
             request: tonic::Request<super::GetChannelRequest>,
-        ) -> std::result::Result<tonic::Response<super::Channel>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::Channel>, tonic::Status>> + std::marker::Send;
         /// \[channels:read\] Lists the channels for which the token is valid.
-        async fn list_channels(
+        fn list_channels(
             &self,
             request: tonic::Request<super::ListChannelsRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::ListChannelsResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Server streaming response type for the StreamChannels method.
         type StreamChannelsStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ListChannelsResponse, tonic::Status>,
@@ -5646,13 +5641,13 @@ pub mod channel_service_server {
             + std::marker::Send
             + 'static;
         /// \[channels:read\] Returns all pages of ListChannels in one call. The list is complete only if the call ends with OK.
-        async fn stream_channels(
+        fn stream_channels(
             &self,
             request: tonic::Request<super::ListChannelsRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<Self::StreamChannelsStream>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Server streaming response type for the WatchChannels method.
         type WatchChannelsStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::WatchChannelsResponse, tonic::Status>,
@@ -5661,13 +5656,13 @@ pub mod channel_service_server {
             + 'static;
         /// \[channels:read\] Streams the names of these channels: first the current ones, then all names again after each
         /// change. The node checks for changes once a second.
-        async fn watch_channels(
+        fn watch_channels(
             &self,
             request: tonic::Request<super::WatchChannelsRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<Self::WatchChannelsStream>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// \[channels:write\] Changes a channel's policy, its labels, or the URL and headers of its origin. If the same stream
         /// has moved to another URL, it continues without a gap.
         ///
@@ -5675,20 +5670,20 @@ pub mod channel_service_server {
         /// the request contains it. `rollout_percent` keeps its value unless the request sets it.
         ///
         /// INVALID_ARGUMENT: the request changes a field that cannot be changed.
-        async fn update_channel(
+        fn update_channel(
             &self,
             request: tonic::Request<super::UpdateChannelRequest>,
-        ) -> std::result::Result<tonic::Response<super::Channel>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::Channel>, tonic::Status>> + std::marker::Send;
         /// \[channels:write\] Deletes a channel and ends all its sessions.
-        async fn delete_channel(
+        fn delete_channel(
             &self,
             request: tonic::Request<super::DeleteChannelRequest>,
-        ) -> std::result::Result<tonic::Response<()>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<()>, tonic::Status>> + std::marker::Send;
         /// \[channels:write\] Deletes up to 1,000 channels. Each one succeeds or fails by itself.
-        async fn batch_delete_channels(
+        fn batch_delete_channels(
             &self,
             request: tonic::Request<super::BatchDeleteChannelsRequest>,
-        ) -> std::result::Result<tonic::Response<super::BatchResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::BatchResponse>, tonic::Status>> + std::marker::Send;
         /// Server streaming response type for the WatchChannel method.
         type WatchChannelStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::Channel, tonic::Status>,
@@ -5697,55 +5692,55 @@ pub mod channel_service_server {
             + 'static;
         /// \[channels:read\] Streams the channel: first its current state, then its state after changes, at most every 250 ms.
         /// A client that reads slowly misses intermediate states.
-        async fn watch_channel(
+        fn watch_channel(
             &self,
             request: tonic::Request<super::WatchChannelRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<Self::WatchChannelStream>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// \[channels:read\] Returns the history of the audience since the channel's owner started. Use WatchChannel for the
         /// values that follow.
-        async fn get_history(
+        fn get_history(
             &self,
             request: tonic::Request<super::GetHistoryRequest>,
-        ) -> std::result::Result<tonic::Response<super::History>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::History>, tonic::Status>> + std::marker::Send;
         /// \[channels:read\] Predicts what another policy would do to the channel's trees. The prediction uses a copy of the
         /// channel's records, so it changes nothing, and peers are not informed.
         ///
         /// RESOURCE_EXHAUSTED: the node is making another prediction. It makes one at a time.
-        async fn plan_channel(
+        fn plan_channel(
             &self,
             request: tonic::Request<super::PlanChannelRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::PlanChannelResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// \[tokens:issue\] Issues a token for a viewer of a channel.
-        async fn issue_viewer_token(
+        fn issue_viewer_token(
             &self,
             request: tonic::Request<super::IssueViewerTokenRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::IssueViewerTokenResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// \[viewers:remove\] Ends a viewer's session, removes the viewer from the trees, and refuses it and its token from then
         /// on. The viewer may still be able to download the stream from your CDN, which Espalier does not control.
         ///
         /// NOT_FOUND: the channel has no such peer.
         /// FAILED_PRECONDITION: the viewer has had no session for five seconds, so its token is unknown. The viewer is
         /// removed, and its token is revoked if it connects again. The call can be repeated.
-        async fn remove_viewer(
+        fn remove_viewer(
             &self,
             request: tonic::Request<super::RemoveViewerRequest>,
-        ) -> std::result::Result<tonic::Response<()>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<()>, tonic::Status>> + std::marker::Send;
         /// \[viewers:remove\] Refuses a viewer's token from then on, and ends the sessions that were opened with it.
         ///
         /// RESOURCE_EXHAUSTED: the channel already refuses 5,000 tokens and viewers. Entries are removed when they expire.
-        async fn revoke_viewer_token(
+        fn revoke_viewer_token(
             &self,
             request: tonic::Request<super::RevokeViewerTokenRequest>,
-        ) -> std::result::Result<tonic::Response<()>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<()>, tonic::Status>> + std::marker::Send;
     }
     /// Channels, their policies, and tokens for their viewers.
     ///
@@ -6873,7 +6868,6 @@ pub mod event_service_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with EventServiceServer.
-    #[async_trait]
     pub trait EventService: std::marker::Send + std::marker::Sync + 'static {
         /// Server streaming response type for the WatchEvents method.
         type WatchEventsStream: tonic::codegen::tokio_stream::Stream<
@@ -6885,34 +6879,34 @@ pub mod event_service_server {
         /// last `position`. The first message comes at once, and then one at least every 20 seconds.
         ///
         /// OUT_OF_RANGE: events after this number are no longer kept, or there is no event with this number yet.
-        async fn watch_events(
+        fn watch_events(
             &self,
             request: tonic::Request<super::WatchEventsRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<Self::WatchEventsStream>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// \[auth:write\] Creates a webhook, which posts all future events that the caller may see to a URI.
-        async fn create_webhook(
+        fn create_webhook(
             &self,
             request: tonic::Request<super::CreateWebhookRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::CreateWebhookResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// \[auth:read\] Lists the webhooks that have no more rights than the caller.
-        async fn list_webhooks(
+        fn list_webhooks(
             &self,
             request: tonic::Request<super::ListWebhooksRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::ListWebhooksResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// \[auth:write\] Deletes a webhook.
-        async fn delete_webhook(
+        fn delete_webhook(
             &self,
             request: tonic::Request<super::DeleteWebhookRequest>,
-        ) -> std::result::Result<tonic::Response<()>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<()>, tonic::Status>> + std::marker::Send;
     }
     /// What has happened in the cluster, as a stream and as webhooks. `docs/guides/api.md` lists the types of events.
     ///
@@ -7447,14 +7441,13 @@ pub mod measurement_service_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with MeasurementServiceServer.
-    #[async_trait]
     pub trait MeasurementService: std::marker::Send + std::marker::Sync + 'static {
         /// Requires a viewer token in the header `authorization: Bearer TOKEN`. It may have expired up to a day ago. An
         /// empty request needs none, and gets an empty response.
-        async fn measure(
+        fn measure(
             &self,
             request: tonic::Request<super::MeasureRequest>,
-        ) -> std::result::Result<tonic::Response<super::MeasureResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::MeasureResponse>, tonic::Status>> + std::marker::Send;
     }
     /// What viewers in browsers and apps measure at their players, whether or not they are in a tree. The nodes keep it
     /// in their records.
@@ -7851,18 +7844,17 @@ pub mod site_service_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with SiteServiceServer.
-    #[async_trait]
     pub trait SiteService: std::marker::Send + std::marker::Sync + 'static {
         /// \[channels:read\] Returns the list. It is empty at first.
-        async fn get_sites(
+        fn get_sites(
             &self,
             request: tonic::Request<super::GetSitesRequest>,
-        ) -> std::result::Result<tonic::Response<super::Sites>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::Sites>, tonic::Status>> + std::marker::Send;
         /// \[channels:write\] Replaces the whole list. Viewers whose site or mode changes open a new session.
-        async fn set_sites(
+        fn set_sites(
             &self,
             request: tonic::Request<super::SetSitesRequest>,
-        ) -> std::result::Result<tonic::Response<super::Sites>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::Sites>, tonic::Status>> + std::marker::Send;
     }
     /// The named sites of a company. Viewers of one site share one copy of a stream, and have no neighbours outside it.
     ///
@@ -8533,33 +8525,32 @@ pub mod rehearsal_service_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with RehearsalServiceServer.
-    #[async_trait]
     pub trait RehearsalService: std::marker::Send + std::marker::Sync + 'static {
         /// \[channels:write\] Creates the channel unless it exists, so that devices can wait with its invitation.
-        async fn create_rehearsal(
+        fn create_rehearsal(
             &self,
             request: tonic::Request<super::CreateRehearsalRequest>,
-        ) -> std::result::Result<tonic::Response<super::Rehearsal>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::Rehearsal>, tonic::Status>> + std::marker::Send;
         /// \[channels:write\] Schedules a run, which replaces the previous one and its result. It is refused during a run.
-        async fn start_rehearsal(
+        fn start_rehearsal(
             &self,
             request: tonic::Request<super::StartRehearsalRequest>,
-        ) -> std::result::Result<tonic::Response<super::Rehearsal>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::Rehearsal>, tonic::Status>> + std::marker::Send;
         /// \[channels:write\] Ends a run at once, or cancels a scheduled one.
-        async fn stop_rehearsal(
+        fn stop_rehearsal(
             &self,
             request: tonic::Request<super::StopRehearsalRequest>,
-        ) -> std::result::Result<tonic::Response<super::Rehearsal>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::Rehearsal>, tonic::Status>> + std::marker::Send;
         /// \[channels:read\] Returns the result so far.
-        async fn get_rehearsal(
+        fn get_rehearsal(
             &self,
             request: tonic::Request<super::GetRehearsalRequest>,
-        ) -> std::result::Result<tonic::Response<super::Rehearsal>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::Rehearsal>, tonic::Status>> + std::marker::Send;
         /// Tells a waiting device what to do. It needs no token. NOT_FOUND: the invitation is invalid, or the self-test is off.
-        async fn attend(
+        fn attend(
             &self,
             request: tonic::Request<super::AttendRequest>,
-        ) -> std::result::Result<tonic::Response<super::AttendResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::AttendResponse>, tonic::Status>> + std::marker::Send;
     }
     /// Silent tests of a network, and the self-test for one device.
     ///
@@ -9428,39 +9419,38 @@ pub mod report_service_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ReportServiceServer.
-    #[async_trait]
     pub trait ReportService: std::marker::Send + std::marker::Sync + 'static {
         /// \[channels:read\] Returns the audience, the traffic and the costs of a period, and what an experiment showed.
-        async fn get_report(
+        fn get_report(
             &self,
             request: tonic::Request<super::GetReportRequest>,
-        ) -> std::result::Result<tonic::Response<super::ChannelReport>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::ChannelReport>, tonic::Status>> + std::marker::Send;
         /// \[channels:read\] Returns the trees as they were at a time.
-        async fn get_past_tree(
+        fn get_past_tree(
             &self,
             request: tonic::Request<super::GetPastTreeRequest>,
-        ) -> std::result::Result<tonic::Response<super::PastTree>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::PastTree>, tonic::Status>> + std::marker::Send;
         /// \[channels:read\] Returns what the trees would save with the audience of a period.
-        async fn get_forecast(
+        fn get_forecast(
             &self,
             request: tonic::Request<super::GetForecastRequest>,
-        ) -> std::result::Result<tonic::Response<super::Forecast>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::Forecast>, tonic::Status>> + std::marker::Send;
         /// \[channels:write\] Starts to split viewers in browsers and apps at random into two groups. One plays from the CDN
         /// alone.
-        async fn start_experiment(
+        fn start_experiment(
             &self,
             request: tonic::Request<super::StartExperimentRequest>,
-        ) -> std::result::Result<tonic::Response<super::Experiment>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::Experiment>, tonic::Status>> + std::marker::Send;
         /// \[channels:write\] Ends the experiment. If it has turned the trees off, they are turned on again.
-        async fn stop_experiment(
+        fn stop_experiment(
             &self,
             request: tonic::Request<super::StopExperimentRequest>,
-        ) -> std::result::Result<tonic::Response<super::Experiment>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::Experiment>, tonic::Status>> + std::marker::Send;
         /// \[channels:write\] Sets the channel's own prices, or removes them.
-        async fn set_prices(
+        fn set_prices(
             &self,
             request: tonic::Request<super::SetPricesRequest>,
-        ) -> std::result::Result<tonic::Response<super::Prices>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::Prices>, tonic::Status>> + std::marker::Send;
     }
     /// Reports from the records of a channel, and the settings for them: experiments and prices.
     ///
@@ -10125,25 +10115,24 @@ pub mod signer_service_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with SignerServiceServer.
-    #[async_trait]
     pub trait SignerService: std::marker::Send + std::marker::Sync + 'static {
-        async fn get_signer(
+        fn get_signer(
             &self,
             request: tonic::Request<super::GetSignerRequest>,
-        ) -> std::result::Result<tonic::Response<super::Signer>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::Signer>, tonic::Status>> + std::marker::Send;
         /// Server streaming response type for the WatchStatements method.
         type WatchStatementsStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::FeedMessage, tonic::Status>,
             >
             + std::marker::Send
             + 'static;
-        async fn watch_statements(
+        fn watch_statements(
             &self,
             request: tonic::Request<super::WatchStatementsRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<Self::WatchStatementsStream>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
     }
     /// The signed statements of a channel. Nodes serve them for every channel, and `espalier-signer` for its only one.
     ///

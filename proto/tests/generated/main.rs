@@ -48,7 +48,29 @@ fn generate(out: &Path) -> Result<(), Box<dyn Error>> {
         .btree_map(".")
         .out_dir(out)
         .compile_fds(descriptors)?;
+    for name in names(out)?.iter().filter(|name| name.ends_with(".rs")) {
+        let code = fs::read_to_string(out.join(name))?;
+        let code = without_async_trait(&code).ok_or("tonic generates methods of another form")?;
+        fs::write(out.join(name), code)?;
+    }
     Ok(())
+}
+
+/// Lets the methods of the services' traits return `impl Future`, so that a plain `async fn` implements them.
+///
+/// `#[async_trait]` adds lifetime bounds to each method. Within such bounds, the compiler caches no proof
+/// that a type is `Send`, and these proofs then take most of the time to compile a service.
+fn without_async_trait(code: &str) -> Option<String> {
+    let code = code.replace("    #[async_trait]\n", "");
+    let mut methods = code.split("\n        async fn ");
+    let mut rewritten = methods.next()?.to_owned();
+    for method in methods {
+        let (signature, rest) = method.split_once(';')?;
+        let (head, output) = signature.split_once(") -> ")?;
+        let future = format!("impl Future<Output = {output}> + std::marker::Send");
+        rewritten += &format!("\n        fn {head}) -> {future};{rest}");
+    }
+    Some(rewritten)
 }
 
 fn names(directory: &Path) -> Result<BTreeSet<String>, Box<dyn Error>> {
@@ -60,7 +82,7 @@ fn names(directory: &Path) -> Result<BTreeSet<String>, Box<dyn Error>> {
 #[test]
 fn the_generated_code_is_up_to_date() -> Result<(), Box<dyn Error>> {
     let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/generated");
-    if std::env::var("ESPALIER_GENERATE").is_ok_and(|it| it == "write") {
+    if std::env::var("ESPALIER_GENERATE").is_ok_and(|mode| mode == "write") {
         generate(&kept)?;
     }
     let fresh = tempfile::tempdir()?;

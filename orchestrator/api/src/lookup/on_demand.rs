@@ -27,7 +27,7 @@ use tokio::time::Instant;
 use tonic::{Request, Status};
 
 use crate::privacy::Privacy;
-use crate::services::{ChannelApi, Opaque};
+use crate::services::ChannelApi;
 
 /// How often the origins are asked for a stream: per minute for one address, and per second for all.
 const PROBES: NonZeroU32 = NonZeroU32::new(20).expect("invariant: it is not 0");
@@ -40,7 +40,7 @@ pub(crate) struct OnDemand {
     directory: Arc<Directory>,
     access: Arc<Access>,
     pub(super) privacy: Arc<Privacy>,
-    api: Opaque<ChannelApi>,
+    api: ChannelApi,
     probes: (DefaultKeyedRateLimiter<IpAddr>, DefaultDirectRateLimiter),
     /// Held while a channel is created, so that a stream's first viewers count as one creation.
     creations: Mutex<DefaultDirectRateLimiter>,
@@ -64,7 +64,7 @@ impl OnDemand {
             directory: Arc::clone(directory),
             access: Arc::clone(access),
             privacy: Arc::clone(privacy),
-            api: Opaque::new(api),
+            api,
         }
     }
 

@@ -28,7 +28,7 @@ use crate::middleware::web;
 use crate::privacy::WebServerCheck;
 use crate::services::{
     AccessApi, CellApi, ClusterApi, EventApi, MAX_BACKUP_PART, MAX_BATCH, MAX_PEER_MESSAGE,
-    MAX_REQUEST, Opaque, PeerApi, SignerApi, SiteApi, StreamService, TopologyApi, reflection,
+    MAX_REQUEST, PeerApi, SignerApi, SiteApi, StreamService, TopologyApi, reflection,
 };
 use crate::{grpc_service, pages};
 
@@ -82,16 +82,16 @@ pub(super) fn routes(
 
 /// Adds the services that both clients and other nodes call.
 fn add_common_services(node: &NodeParts<'_>, stun: (String, Vec<u32>), additions: &mut Additions) {
-    let channels = Opaque::new(node.channel_api());
-    let topology = Opaque::new(TopologyApi { directory: Arc::clone(node.directory) });
-    let cluster = Opaque::new(ClusterApi {
+    let channels = Arc::new(node.channel_api());
+    let topology = Arc::new(TopologyApi { directory: Arc::clone(node.directory) });
+    let cluster = ClusterApi {
         cluster: node.cluster.clone(),
         directory: Arc::clone(node.directory),
         stopping: node.stopping.clone(),
-    });
+    };
     let signals = Arc::new(SignalRates::default());
     node.spawn(Arc::clone(&signals).tidy());
-    let peers = Opaque::new(PeerApi::new(PeerNode {
+    let peers = Arc::new(PeerApi::new(PeerNode {
         signals,
         directory: Arc::clone(node.directory),
         access: Arc::clone(node.access),
@@ -102,13 +102,16 @@ fn add_common_services(node: &NodeParts<'_>, stun: (String, Vec<u32>), additions
         hooks: additions.session_hooks.clone(),
     }));
     for services in [&mut additions.public_services, &mut additions.node_services] {
+        let channels = ChannelServiceServer::from_arc(Arc::clone(&channels));
+        let topology = TopologyServiceServer::from_arc(Arc::clone(&topology));
+        let peers = PeerServiceServer::from_arc(Arc::clone(&peers));
         services
-            .add_service(grpc_service!(ChannelServiceServer::new(channels.clone()), MAX_BATCH))
-            .add_service(grpc_service!(TopologyServiceServer::new(topology.clone()), MAX_REQUEST))
+            .add_service(grpc_service!(channels, MAX_BATCH))
+            .add_service(grpc_service!(topology, MAX_REQUEST))
             .add_service(grpc_service!(ClusterServiceServer::new(cluster.clone()), MAX_BACKUP_PART))
             // A `Send` call of an attached peer can reach any node. That node forwards it to the one
             // that holds the peer's stream.
-            .add_service(grpc_service!(PeerServiceServer::new(peers.clone()), MAX_PEER_MESSAGE));
+            .add_service(grpc_service!(peers, MAX_PEER_MESSAGE));
     }
 }
 
@@ -121,9 +124,9 @@ fn add_node_services(node: &NodeParts<'_>, additions: &mut Additions) {
     let streams = StreamService { directory: Arc::clone(node.directory) };
     additions
         .node_services
-        .add_service(SignerServiceServer::new(Opaque::new(SignerApi::new(node.directory, None))))
+        .add_service(SignerServiceServer::new(SignerApi::new(node.directory, None)))
         .add_service(CellServiceServer::new(cells))
-        .add_service(GatewayLinkServiceServer::new(Opaque::new(streams)));
+        .add_service(GatewayLinkServiceServer::new(streams));
 }
 
 /// Adds the services that only clients call.
@@ -142,9 +145,9 @@ fn add_public_services(
     let older_reflection = reflection::public().build_v1alpha().map_err(StartError::Reflection)?;
     additions
         .public_services
-        .add_service(grpc_service!(SignerServiceServer::new(Opaque::new(signer)), MAX_REQUEST))
+        .add_service(grpc_service!(SignerServiceServer::new(signer), MAX_REQUEST))
         .add_service(grpc_service!(AccessServiceServer::new(accounts), MAX_REQUEST))
-        .add_service(grpc_service!(EventServiceServer::new(Opaque::new(events)), MAX_REQUEST))
+        .add_service(grpc_service!(EventServiceServer::new(events), MAX_REQUEST))
         .add_service(grpc_service!(SiteServiceServer::new(sites), MAX_BATCH))
         .add_service(grpc_service!(HealthServer::new(health), MAX_REQUEST))
         .add_service(grpc_service!(reflection, MAX_REQUEST))

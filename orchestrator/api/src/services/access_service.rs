@@ -45,7 +45,6 @@ impl AccessApi {
 
 type Answer<T> = Result<Response<T>, Status>;
 
-#[tonic::async_trait]
 impl AccessService for AccessApi {
     async fn create_api_token(
         &self,

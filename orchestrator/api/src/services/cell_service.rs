@@ -17,7 +17,6 @@ pub(crate) struct CellApi {
     pub on_observations: Option<ObservationHook>,
 }
 
-#[tonic::async_trait]
 impl CellService for CellApi {
     async fn observe(
         &self,

@@ -31,7 +31,7 @@ use super::channel_requests::{
 use super::channel_view::{describe_now, describe_with_census};
 use super::predictions::predict;
 use super::resource::channel_id;
-use super::{Opaque, batches, channel_list, watch};
+use super::{batches, channel_list, watch};
 use crate::services::{statistics, topology_view};
 
 /// The longest token id, in bytes.
@@ -70,8 +70,7 @@ impl ChannelApi {
 
 type Client = ChannelServiceClient<tonic::transport::Channel>;
 
-#[tonic::async_trait]
-impl ChannelService for Opaque<ChannelApi> {
+impl ChannelService for ChannelApi {
     async fn create_channel(
         &self,
         request: Request<v1::CreateChannelRequest>,

@@ -28,7 +28,7 @@ use tonic::{Request, Response, Status};
 
 use super::channel_requests::invalid;
 use super::cluster_view::{ClusterView, count};
-use super::{MAX_BACKUP_PART, Opaque, watch};
+use super::{MAX_BACKUP_PART, watch};
 
 /// Implements the service.
 #[derive(Clone)]
@@ -75,8 +75,7 @@ impl ClusterApi {
     }
 }
 
-#[tonic::async_trait]
-impl ClusterService for Opaque<ClusterApi> {
+impl ClusterService for ClusterApi {
     async fn get_cluster(
         &self,
         request: Request<v1::GetClusterRequest>,

@@ -22,7 +22,6 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
-use super::Opaque;
 use super::accounts::{self, check_name};
 use super::channel_requests::check_uri;
 use super::resource::short;
@@ -39,8 +38,7 @@ pub(crate) struct EventApi {
     pub stopping: CancellationToken,
 }
 
-#[tonic::async_trait]
-impl EventService for Opaque<EventApi> {
+impl EventService for EventApi {
     type WatchEventsStream = BoxStream<'static, Result<v1::WatchEventsResponse, Status>>;
 
     async fn watch_events(

@@ -13,15 +13,12 @@ use espalier_proto::cluster::v1::gateway_link_service_server::GatewayLinkService
 use futures::{Stream, StreamExt as _};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::Opaque;
-
 /// Implements the gRPC service `espalier.cluster.v1.GatewayLinkService`.
 pub(crate) struct StreamService {
     pub directory: Arc<Directory>,
 }
 
-#[tonic::async_trait]
-impl GatewayLinkService for Opaque<StreamService> {
+impl GatewayLinkService for StreamService {
     type LinkStream = Pin<Box<dyn Stream<Item = Result<wire::ToGateway, Status>> + Send>>;
 
     async fn link(

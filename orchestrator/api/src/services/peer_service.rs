@@ -19,7 +19,6 @@ use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::Opaque;
 use crate::middleware::layers::CallLimit;
 use crate::middleware::webkit;
 
@@ -81,8 +80,7 @@ impl PeerApi {
     }
 }
 
-#[tonic::async_trait]
-impl PeerService for Opaque<PeerApi> {
+impl PeerService for PeerApi {
     type SessionStream = Messages;
 
     async fn session(

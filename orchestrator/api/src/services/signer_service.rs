@@ -21,7 +21,6 @@ use futures::{FutureExt as _, Stream, StreamExt as _};
 use tonic::{Code, Request, Response, Status};
 
 use crate::middleware::webkit;
-use crate::services::Opaque;
 use crate::services::resource::short;
 
 type Feed = Pin<Box<dyn Stream<Item = Result<v1::FeedMessage, Status>> + Send>>;
@@ -133,8 +132,7 @@ async fn refused(channel: Arc<Channel>, claims: Claims, issuer: IssuerDeleted) -
     }
 }
 
-#[tonic::async_trait]
-impl SignerService for Opaque<SignerApi> {
+impl SignerService for SignerApi {
     async fn get_signer(
         &self,
         request: Request<v1::GetSignerRequest>,

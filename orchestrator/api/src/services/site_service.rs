@@ -24,7 +24,6 @@ pub(crate) struct SiteApi {
     pub registry: Arc<Registry>,
 }
 
-#[tonic::async_trait]
 impl SiteService for SiteApi {
     async fn get_sites(
         &self,

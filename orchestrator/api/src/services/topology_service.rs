@@ -24,7 +24,7 @@ use tonic::{Request, Response, Status};
 
 use super::resource::{cell_name, channel_or_cell};
 use super::topology_changes::only_changes;
-use super::{Opaque, topology_view, watch};
+use super::{topology_view, watch};
 
 /// The most viewers whose trees one answer contains.
 const MAX_VIEWERS: usize = 250_000;
@@ -158,8 +158,7 @@ impl Selection {
     }
 }
 
-#[tonic::async_trait]
-impl TopologyService for Opaque<TopologyApi> {
+impl TopologyService for TopologyApi {
     async fn get_topology(
         &self,
         request: Request<v1::GetTopologyRequest>,

@@ -245,7 +245,6 @@ impl Incoming {
 #[derive(Clone)]
 pub(crate) struct RaftApi(pub(crate) Arc<Incoming>);
 
-#[tonic::async_trait]
 impl RaftService for RaftApi {
     type AppendStream = BoxStream<'static, Result<proto::RaftMessage, Status>>;
     type PresenceStream = BoxStream<'static, Result<proto::PresenceReply, Status>>;

@@ -65,7 +65,6 @@ impl Attachment {
 
 struct NodeService(mpsc::Sender<Attachment>);
 
-#[tonic::async_trait]
 impl PeerService for NodeService {
     type SessionStream = ReceiverStream<Result<v1::NodeMessage, Status>>;
 

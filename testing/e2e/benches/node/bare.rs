@@ -16,7 +16,6 @@ use tonic::{Request, Response, Status, Streaming};
 
 struct MinimalServer(watch::Receiver<bool>);
 
-#[tonic::async_trait]
 impl PeerService for MinimalServer {
     type SessionStream = Pin<Box<dyn Stream<Item = Result<v1::NodeMessage, Status>> + Send>>;
 

@@ -247,7 +247,6 @@ struct NodeService {
     welcome: v1::Welcome,
 }
 
-#[tonic::async_trait]
 impl PeerService for NodeService {
     type SessionStream = ReceiverStream<Result<v1::NodeMessage, Status>>;
 
