@@ -14,6 +14,9 @@ use crate::tools;
 pub(crate) const PROGRAMS: [&str; 4] =
     ["espalier-orchestrator", "espalier-signer", "espalier-peer", "espalier-cli"];
 
+/// Leaves out the node's allocator, which takes a minute to build. No other crate has default features.
+pub(crate) const WITHOUT_JEMALLOC: &str = "--no-default-features";
+
 /// Returns a cargo command that runs in the workspace's directory.
 pub(crate) fn cargo<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Command {
     let mut arguments = arguments.into_iter().peekable();
@@ -61,15 +64,18 @@ pub(crate) fn workspace() -> &'static Path {
 /// Builds the programs with a profile, showing cargo's progress. Returns their directory.
 pub(crate) fn build_programs(profile: Profile) -> Result<PathBuf> {
     let packages = PROGRAMS.iter().flat_map(|package| ["--package", *package]);
-    let release = (profile == Profile::Release).then_some("--release");
-    execute(&mut cargo(["build"].into_iter().chain(release).chain(packages)))?;
+    let option = match profile {
+        Profile::Dev => WITHOUT_JEMALLOC,
+        Profile::Release => "--release",
+    };
+    execute(cargo(["build", option]).args(packages))?;
     profile.directory()
 }
 
 /// A profile of the workspace's `Cargo.toml`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Profile {
-    /// For the demo and the checks.
+    /// For the demo. The profile `test` of the checks has the same directory.
     Dev,
     /// For packages and benchmarks.
     Release,

@@ -7,6 +7,7 @@ use crate::action::Action::{
     self, AsRoot, Cargo, CargoBesideReleased, CargoWith, Npm, OnX86, Own, Scenes, SetUp,
 };
 use crate::action::LINT_DIRECTORY;
+use crate::cargo::WITHOUT_JEMALLOC;
 use crate::dist::{apps, deployment, installation, quick_start, systems};
 use crate::tools::Needed;
 use crate::{docs, features, fuzz, github, layers, pages, purity};
@@ -27,12 +28,10 @@ pub(crate) const PREPARATIONS: [&str; 3] = ["tools", "web: packages", "build"];
 /// have no time limit.
 pub(crate) const TURNS: usize = SLICES.len() - 2;
 
-/// Selects the tests of the cluster simulator, the audience simulator and the planner's simulator, and the
-/// planner's longest random test.
-macro_rules! simulations {
+/// Selects the tests of the audience simulator, and the planner's longest random test.
+macro_rules! audiences {
     () => {
-        "(package(espalier-sim) & binary(simulator) | binary(audience) | package(espalier-planner-bench) \
-         | test(after_many_random_events))"
+        "(binary(audience) | test(after_many_random_events))"
     };
 }
 
@@ -50,18 +49,33 @@ macro_rules! node_faults {
     };
 }
 
+/// Returns cargo's arguments for the whole workspace, without the two simulators that take long to build.
+/// Their slices build them.
+macro_rules! on_workspace {
+    ($($argument:expr),+) => {
+        &[$($argument),+, "--workspace", "--exclude=espalier-sim", "--exclude=espalier-planner-bench", WITHOUT_JEMALLOC]
+    };
+}
+
 /// Returns the arguments that run the tests of a filter.
 macro_rules! tests {
     ($($filter:expr),+) => {
-        &["nextest", "run", "--workspace", "--status-level=pass", "--filterset", concat!($($filter),+)]
+        on_workspace!("nextest", "run", "--status-level=pass", "--filterset", concat!($($filter),+))
     };
 }
 
 /// The same for scenarios with real processes.
 macro_rules! scenarios {
     ($($filter:expr),+) => {
-        &["nextest", "run", "--workspace", "--status-level=pass", "--test-threads=2",
-          "--filterset", concat!("binary(scenarios) & ", $($filter),+)]
+        on_workspace!("nextest", "run", "--status-level=pass", "--test-threads=2",
+                      "--filterset", concat!("binary(scenarios) & ", $($filter),+))
+    };
+}
+
+/// Returns the arguments that run all tests of a package.
+macro_rules! tests_of {
+    ($package:literal) => {
+        &["nextest", "run", "--status-level=pass", concat!("--package=", $package)]
     };
 }
 
@@ -80,10 +94,11 @@ pub(crate) const DEFAULT: &[Step] = &[
     step("web: packages", "the web packages can be built, and the committed pages are up to date", Own(pages::check)),
     step("protocols", "the protocols are compatible with those of released programs", Npm("web", &["run", "protocols"])),
     // Clippy checks the benchmarks. Only `cargo xtask bench` builds them.
-    step("build", "the programs and tests can be built", Cargo(&["build", "--workspace", "--lib", "--bins", "--tests"])),
+    step("build", "the programs and tests can be built",
+         Cargo(on_workspace!("build", "--profile=test", "--lib", "--bins", "--tests"))),
     step("reference", "the generated pages in docs/reference are up to date", Own(docs::reference::check)),
-    step("unit", "unit, property and integration tests", Cargo(tests!("not binary(scenarios) & not ", simulations!()))),
-    step("doctests", "the examples in the documentation work", Cargo(&["test", "--workspace", "--doc"])),
+    step("unit", "unit, property and integration tests", Cargo(tests!("not binary(scenarios) & not ", audiences!()))),
+    step("doctests", "the examples in the documentation work", Cargo(on_workspace!("test", "--doc"))),
     step("web: lint", "TypeScript's compiler, eslint and prettier have no findings", Npm("web", &["run", "lint"])),
     step("web: unit", "unit, vector and conformance tests in TypeScript", Npm("web", &["test"])),
     step("quick start", "the README's first commands work with the tarball in an empty directory", Own(quick_start::check_tarball)),
@@ -92,9 +107,9 @@ pub(crate) const DEFAULT: &[Step] = &[
     // Browsers start sessions of their own. Linux shares the CPU equally between sessions, whatever
     // the priorities within them, so the head starts must end before the browsers' checks.
     step("lint", "clippy has no warnings",
-         Cargo(&["clippy", LINT_DIRECTORY, "--workspace", "--all-targets", "--", "-D", "warnings"])),
+         Cargo(&["clippy", LINT_DIRECTORY, "--workspace", WITHOUT_JEMALLOC, "--all-targets", "--", "-D", "warnings"])),
     step("docs", "rustdoc has no warnings",
-         CargoWith(&["doc", LINT_DIRECTORY, "--workspace", "--no-deps"], ("RUSTDOCFLAGS", "-D warnings"))),
+         CargoWith(&["doc", LINT_DIRECTORY, "--workspace", WITHOUT_JEMALLOC, "--no-deps"], ("RUSTDOCFLAGS", "-D warnings"))),
     step("web: browser", "viewers in Chromium and native ones in one tree, and a parent that alters what it relays",
          Scenes(&["corrupt", "mixed"])),
     step("debian", "the Debian package on a clean system, and `espalier setup` up to one viewer", Scenes(&["setup-package"])),
@@ -104,11 +119,13 @@ pub(crate) const DEFAULT: &[Step] = &[
 #[rustfmt::skip]
 pub(crate) const SLICES: &[&[Step]] = &[
     &[
-        step("sim: cluster", "simulated clusters under faults", Cargo(tests!("package(espalier-sim) & ", simulations!()))),
+        step("sim: cluster", "simulated clusters under faults", Cargo(tests_of!("espalier-sim"))),
+        step("jemalloc", "the node starts and stops with the allocator that releases have",
+             Cargo(&["nextest", "run", "--package=espalier-orchestrator", "--status-level=pass", "command_line::"])),
     ],
     &[
-        step("sim: audiences", "simulated audiences, and the planner alone",
-             Cargo(tests!("not package(espalier-sim) & ", simulations!()))),
+        step("sim: audiences", "simulated audiences", Cargo(tests!(audiences!()))),
+        step("sim: planner", "the planner alone, on very large audiences", Cargo(tests_of!("espalier-planner-bench"))),
     ],
     &[
         step("e2e", "what the README promises, with real processes", Cargo(scenarios!("test(/^promises::/)"))),

@@ -12,7 +12,7 @@ use espalier_process::{Failure, LogArgs, OrFail as _, announce, run, shutdown};
 
 use self::advice::Advice;
 
-#[cfg(all(target_arch = "x86_64", target_os = "linux"))]
+#[cfg(all(feature = "jemalloc", target_arch = "x86_64", target_os = "linux"))]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
