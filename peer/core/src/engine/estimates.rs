@@ -59,7 +59,7 @@ impl RelayEngine {
             is_supplier
                 && (self.is_alive(*peer)
                     || self.is_opening(*peer)
-                        && self.now < self.links[peer].since + SILENT_AFTER * 2)
+                        && self.now < self.links[peer].since + track.patience() * 2)
         });
         let is_closed = self.mesh.cdn == CdnAccess::Closed && has_supplier;
         let has_supplier = has_supplier || self.awaits_suppliers(t);

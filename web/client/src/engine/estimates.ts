@@ -59,7 +59,7 @@ export class Outlook {
           : track.isHadFrom(peer) ||
             suppliers.includes(peer) ||
             (typeof offer === "object" && takers.includes(peer));
-      const isNear = isOpening(e, peer) && e.now < since + SILENT_AFTER * 2;
+      const isNear = isOpening(e, peer) && e.now < since + track.patience * 2;
       return isSupplier && offer !== "refused" && (isAlive(e, peer) || isNear);
     });
     this.isClosed = cdn === "closed" && this.#hasSupplier;

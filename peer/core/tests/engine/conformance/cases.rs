@@ -57,6 +57,7 @@ pub(crate) fn all() -> Value {
         parts::relayed(),
         parts::late(),
         parts::unlinked(),
+        parts::opening(),
         parts::root(),
         parts::helped(),
         parts::near(),

@@ -210,6 +210,15 @@ pub(super) fn unlinked() -> Value {
     script.done()
 }
 
+pub(super) fn opening() -> Value {
+    let name = "a newcomer does not spend its reserve on waiting for a link that opens slowly";
+    let mut script = begin(name, json!(id(PARENT)), &[]);
+    script.wait(10).feed("opened").said("master").said("parts").said("p1.0").feed("caught_up");
+    script.idle(100).answer(1, part(1, 0), LENGTH);
+    script.idle(300).said("p1.1").idle(500);
+    script.done()
+}
+
 pub(super) fn helped() -> Value {
     let name = "a part that the parent does not send is asked of the standby, and then of the CDN";
     let mut script = begin_with(name, json!(id(PARENT)), json!(id(STANDBY)), &[]);
