@@ -33,7 +33,7 @@ pub(crate) fn cargo<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Command
     if env::var_os("NEXTEST_TEST_THREADS").is_none() {
         // Most tests spend most of their time waiting. `.config/nextest.toml` lists the others.
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
-        command.env("NEXTEST_TEST_THREADS", (2 * processors).to_string());
+        command.env("NEXTEST_TEST_THREADS", (3 * processors).to_string());
     }
     if env::var_os("CI").is_some() && env::var_os("CARGO_INCREMENTAL").is_none() {
         // The code does not change between two builds of a CI run, so incremental compilation would
