@@ -16,6 +16,7 @@
 //!
 //! This crate does no IO and reads no clock.
 
+pub mod archive;
 mod backups;
 mod budget;
 mod chunk;
@@ -29,6 +30,7 @@ pub mod limits;
 mod mp4_boxes;
 mod object;
 mod place;
+mod requested_range;
 mod segment_rates;
 mod signed;
 mod statement;
@@ -44,6 +46,7 @@ pub use object::{
     ByteRange, ChunkIndex, ObjectKey, ObjectKind, TrackIndex, parts_name, whole_name,
 };
 pub use place::Place;
+pub use requested_range::{RequestedRange, requested_range};
 pub use segment_rates::SegmentRates;
 pub use signed::{SIGNING_DOMAIN, SignError, SignedStatement, StatementError};
 pub use statement::{

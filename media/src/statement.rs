@@ -114,7 +114,7 @@ pub struct Track {
 }
 
 /// The type of a track.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum TrackKind {
     /// An `EXT-X-STREAM-INF` variant, or the only playlist.
     Variant,

@@ -13,7 +13,6 @@
 mod address;
 mod announce;
 mod bit_rate;
-mod byte_range;
 mod compression;
 mod documentation;
 mod duration;
@@ -32,7 +31,6 @@ mod size;
 pub use address::free_address;
 pub use announce::{announce, say};
 pub use bit_rate::{BitRate, ParseBitRateError};
-pub use byte_range::{RequestedRange, requested_range};
 pub use compression::{accepts_gzip, gzip};
 pub use duration::{ParseDurationError, format_duration, parse_duration};
 pub use exit::ExitCode;

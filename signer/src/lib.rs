@@ -12,7 +12,6 @@
 //!
 //! This crate knows nothing about trees and peers.
 
-mod archive;
 #[cfg(test)]
 mod backup_tests;
 mod board;

@@ -1,10 +1,11 @@
-//! The feeds of viewers behind live, from the [archive](crate::archive).
+//! The feeds of viewers behind live, from the [archive](espalier_media::archive).
 //!
 //! Only the first signer of a channel answers them, so that it sees all such viewers. Other nodes forward them.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use espalier_media::archive::{Archive, Step, Visit};
 use espalier_media::{
     Completeness, Descriptor, ObjectKey, Place, SignedStatement, Statement, StatementKey,
     TrackIndex,
@@ -17,7 +18,6 @@ use tokio::time::sleep;
 use tonic::Status;
 use tonic::transport::Channel;
 
-use crate::archive::{Archive, Step};
 use crate::convert::{key_to_wire, to_message};
 use crate::feed::{FeedEvent, StatementFeed};
 use crate::fetch::OriginClient;
@@ -50,6 +50,8 @@ pub(crate) struct Call {
 #[derive(Debug)]
 pub(crate) struct Archivist {
     archive: Mutex<Archive>,
+    /// The archive's clock begins here.
+    started: Instant,
     key: StatementKey,
     pub(crate) client: watch::Sender<OriginClient>,
 }
@@ -91,11 +93,11 @@ impl Answer for Channel {
 }
 
 /// Counts a viewer at a position until it is dropped.
-struct Presence<'a>(&'a Archivist, ObjectKey, u64);
+struct Presence<'a>(&'a Archivist, Visit);
 
 impl Drop for Presence<'_> {
     fn drop(&mut self) {
-        self.0.archive().leave(self.1, self.2);
+        self.0.archive().leave(&self.1);
     }
 }
 
@@ -129,7 +131,12 @@ impl Answer for Archivist {
 
 impl Archivist {
     pub(crate) fn new(key: StatementKey, client: OriginClient) -> Arc<Self> {
-        Arc::new(Self { archive: Mutex::default(), key, client: watch::Sender::new(client) })
+        Arc::new(Self {
+            archive: Mutex::default(),
+            started: Instant::now(),
+            key,
+            client: watch::Sender::new(client),
+        })
     }
 
     /// No code panics while it holds the lock, so the data behind a poisoned lock is consistent.
@@ -139,24 +146,16 @@ impl Archivist {
 
     /// Describes the segments around a viewer, the next ones first.
     async fn around(self: &Arc<Self>, place: &Place, viewer: u64, out: &Messages) -> Option<()> {
-        let at = self.archive().locate(place)?;
-        self.archive().enter(at, viewer);
-        let _presence = Presence(self, at, viewer);
-        out.send(FeedMessage { kind: Some(Kind::Located(key_to_wire(&at))) }).await.ok()?;
-        let before = at.sequence.saturating_sub(Place::BEHIND)..at.sequence;
-        let numbers = (at.sequence..at.sequence.saturating_add(Place::AHEAD)).chain(before);
-        let mut open: Vec<_> =
-            numbers.map(|sequence| (ObjectKey { sequence, ..at }, false)).collect();
-        while !open.is_empty() {
-            for (key, was_sent) in std::mem::take(&mut open) {
-                let is_shared = self.archive().is_shared(key, at, viewer);
-                match self.step(key, is_shared) {
-                    Some(Step::Describe(segment)) if !(was_sent && segment.is_unread) => {
-                        open.extend(segment.is_unread.then_some((key, true)));
-                        self.describe(segment, out).await?;
-                    }
-                    Some(_) => open.push((key, was_sent)),
-                    None => {}
+        let visit = self.archive().enter(place, viewer)?;
+        let mut presence = Presence(self, visit);
+        let located = Kind::Located(key_to_wire(&presence.1.at));
+        out.send(FeedMessage { kind: Some(located) }).await.ok()?;
+        while !presence.1.is_done() {
+            let steps = self.archive().steps(&mut presence.1, self.started.elapsed());
+            steps.iter().for_each(|step| self.hash(step));
+            for step in steps {
+                if let Step::Describe(segment) = step {
+                    self.describe(segment, out).await?;
                 }
             }
             sleep(TICK).await;
@@ -174,7 +173,8 @@ impl Archivist {
         let mut from = self.archive().before_end(track, time)?;
         loop {
             let next = self.archive().next_from(from);
-            match next.and_then(|key| self.step(key, true)) {
+            let step = next.and_then(|key| self.archive().step(key, true, self.started.elapsed()));
+            match step.inspect(|step| self.hash(step)) {
                 Some(Step::Describe(segment)) => {
                     from =
                         ObjectKey { sequence: segment.key.sequence.checked_add(1)?, ..segment.key };
@@ -186,19 +186,17 @@ impl Archivist {
         }
     }
 
-    /// Asks the archive about a segment. A download goes on when its feed ends, because others wait for it.
-    fn step(self: &Arc<Self>, key: ObjectKey, is_shared: bool) -> Option<Step> {
-        let step = self.archive().step(key, is_shared, Instant::now())?;
-        if let Step::Hash(Descriptor { uri, byte_range, .. }) = &step {
-            let (this, uri, range) = (Arc::clone(self), uri.clone(), *byte_range);
-            let client = self.client.borrow().clone();
-            tokio::spawn(async move {
-                let read = client.object(&uri, range, key.kind).await.ok();
-                let whole = read.filter(|it| it.completeness != Completeness::CutOff);
-                this.archive().hashed(key, whole.map(|it| it.hashed), Instant::now());
-            });
-        }
-        Some(step)
+    /// Starts the download of a step, if it has one. That goes on when its feed ends, because others wait for it.
+    fn hash(self: &Arc<Self>, step: &Step) {
+        let Step::Hash(Descriptor { key, uri, byte_range, .. }) = step else { return };
+        let (key, uri, range) = (*key, uri.clone(), *byte_range);
+        let this = Arc::clone(self);
+        let client = self.client.borrow().clone();
+        tokio::spawn(async move {
+            let read = client.object(&uri, range, key.kind).await.ok();
+            let whole = read.filter(|read| read.completeness != Completeness::CutOff);
+            this.archive().hashed(key, whole.map(|read| read.hashed), this.started.elapsed());
+        });
     }
 
     async fn describe(&self, segment: Descriptor, out: &Messages) -> Option<()> {

@@ -23,7 +23,7 @@ const LAYERS: &[&[&str]] = &[
         "website",
     ],
     &["orchestrator/core", "peer/core", "records/text", "signer"],
-    &["orchestrator/cluster"],
+    &["orchestrator/cluster", "peer/proxy"],
     &["orchestrator/node"],
     &["orchestrator/api", "records"],
     &["orchestrator/rehearsal", "orchestrator/reports", "orchestrator/website"],

@@ -8,11 +8,12 @@ use crate::console::say;
 use crate::process::output;
 
 /// Crates that make decisions and do no IO.
-const PURE: [&str; 4] = [
+const PURE: [&str; 5] = [
     "espalier-media",
     "espalier-orchestrator-core",
     "espalier-orchestrator-state",
     "espalier-peer-core",
+    "espalier-peer-proxy",
 ];
 
 /// Crates that none of them may depend on, directly or indirectly.

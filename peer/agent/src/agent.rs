@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::cdn::Cdn;
+use crate::completed_objects::CompletedObjects;
 use crate::config::AgentConfig;
 use crate::disk::DiskHandle;
 use crate::endpoint::EndpointError;
@@ -29,13 +30,14 @@ use crate::port::PortLink;
 use crate::proxy::{self, Proxy, Tree};
 use crate::session::{Session, SessionEnd, SessionRequest};
 use crate::stats;
-use crate::store::Store;
 use crate::transport::{SharedPort, Transport};
 
 /// How many events, over all links, may wait for the engine's task.
 const TRANSPORT_EVENTS: usize = 512;
-/// How many events of the CDN, the feed and the player may wait for the engine's task.
+/// How many events of the CDN and the feed may wait for the engine's task.
 const IO_EVENTS: usize = 256;
+/// How many events of the proxy may wait for the engine's task.
+const PLAYER_EVENTS: usize = 1024;
 /// How many messages of the node may wait for the engine's task.
 const SESSION_EVENTS: usize = 256;
 /// How many reports of the engine may wait for the session's task.
@@ -102,7 +104,7 @@ impl Agent {
         let local_address = listener.as_ref().map(|(_, address)| *address);
         let proxy = match &config.app {
             Some(app) => Arc::clone(&app.proxy),
-            None => Proxy::new(&config, false)?,
+            None => Proxy::new(&config, None)?,
         };
         let (transport, end) = (Transport::new(config.transport.clone()), CancellationToken::new());
         let port = PortLink { port: Arc::clone(&transport.port), ..PortLink::default() };
@@ -112,7 +114,7 @@ impl Agent {
             OptionFuture::from(wanted.map(|(it, ip)| it.open(ip, &port, end.clone()))).await;
         let port_task = opened.transpose().map_err(StartError::Port)?;
         let (started, milestones) = (Instant::now(), Arc::<Milestones>::default());
-        let (publications, store) = watch::channel(Store::default());
+        let (player, from_player) = mpsc::channel(PLAYER_EVENTS);
         let (session_events, from_session) = mpsc::channel(SESSION_EVENTS);
         let (session, requests) = mpsc::channel(SESSION_REQUESTS);
         let (link_events, from_links) = mpsc::channel(TRANSPORT_EVENTS);
@@ -124,9 +126,10 @@ impl Agent {
         let (peer, channel, role) = (config.peer, config.channel.clone(), config.role);
         let identity = Identity { peer, channel, role, started, milestones: milestones.clone() };
         let tree = Arc::new(Tree {
-            store,
             engine: EngineHandle { events: events.clone(), queries },
+            player,
             identity,
+            completed: CompletedObjects::default(),
         });
         let mut others = serve_players(&proxy, &tree, listener.map(|it| it.0));
         let (channel, token) = (config.channel.clone(), config.token.clone());
@@ -135,11 +138,12 @@ impl Agent {
         let (disk, keeping) =
             config.disk.clone().map(open).transpose().map_err(StartError::Disk)?.unzip();
         others.extend(keeping.map(tokio::spawn));
-        let earlier_bytes = proxy.state().plain_bytes;
+        let earlier_bytes = proxy.statistics().plain_bytes;
         let inputs = Inputs {
             session: from_session,
             transport: from_links,
             events: from_io,
+            player: from_player,
             queries: queried,
         };
         let outputs = Outputs {
@@ -148,7 +152,7 @@ impl Agent {
             cdn,
             feed: feed_plan,
             disk,
-            store: publications,
+            tree: Arc::clone(&tree),
             proxy,
             earlier_bytes,
             reports,
@@ -260,15 +264,12 @@ fn serve_players(
     tree: &Arc<Tree>,
     listener: Option<TcpListener>,
 ) -> Vec<JoinHandle<()>> {
-    proxy.state().tree = Some(Arc::clone(tree));
-    let (mut router, mut tasks) = (stats::router(proxy, tree), Vec::new());
+    proxy.attach(Some(Arc::clone(tree)));
+    let mut router = stats::router(proxy, tree);
     if tree.identity.role != PeerRole::Relay {
         router = router.merge(proxy::router(Arc::clone(proxy)));
-        tasks.push(tokio::spawn(Arc::clone(proxy).follow(Arc::clone(tree))));
     }
-    tasks.push(tokio::spawn(Arc::clone(proxy).check_when_idle(Arc::clone(tree))));
-    tasks.extend(listener.map(|it| serve(it, router)));
-    tasks
+    listener.map(|listener| serve(listener, router)).into_iter().collect()
 }
 
 pub(crate) async fn listen(address: SocketAddr) -> Result<(TcpListener, SocketAddr), StartError> {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use espalier_protocol::{PeerId, PeerProfile, PeerRole};
 use tokio::sync::watch;
 
-use crate::cdn::TrustedOrigin;
+use crate::TrustedOrigin;
 use crate::port::PublicPort;
 use crate::proxy::Proxy;
 use crate::transport::TransportConfig;

@@ -11,14 +11,6 @@ pub(crate) struct EngineHandle {
 }
 
 impl EngineHandle {
-    /// Sends an event to the engine, or drops it if the channel is full. Only for events that the
-    /// player will cause again.
-    pub(crate) fn tell(&self, event: Event) {
-        if let Err(error) = self.events.try_send(event) {
-            tracing::warn!(%error, "an event for the engine was dropped");
-        }
-    }
-
     /// Returns the engine's current state, or `None` if its task has ended.
     pub(crate) async fn snapshot(&self) -> Option<Snapshot> {
         let (answer, asked) = oneshot::channel();

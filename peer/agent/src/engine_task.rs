@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use espalier_peer_core as core;
 use espalier_peer_core::{Command, Event, Publication, RelayEngine, Snapshot};
+use espalier_peer_proxy as proxy;
 use espalier_proto::{convert, v1};
 use espalier_protocol::{ClientKind, PeerReport};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -20,9 +21,8 @@ use crate::disk::DiskHandle;
 use crate::feed::{FeedPlan, time_shift};
 use crate::identity::Milestones;
 use crate::links::{Links, Outcome};
-use crate::proxy::Proxy;
+use crate::proxy::{Proxy, Tree};
 use crate::session::{SessionEvent, SessionRequest};
-use crate::store::Store;
 use crate::translate;
 use crate::transport::TransportEvent;
 
@@ -40,8 +40,9 @@ const GOODBYE: Duration = Duration::from_millis(300);
 pub(crate) struct Inputs {
     pub(crate) session: mpsc::Receiver<SessionEvent>,
     pub(crate) transport: mpsc::Receiver<TransportEvent>,
-    /// From the CDN, the feed and the player.
+    /// From the CDN and the feed.
     pub(crate) events: mpsc::Receiver<Event>,
+    pub(crate) player: mpsc::Receiver<Event>,
     pub(crate) queries: mpsc::Receiver<oneshot::Sender<Snapshot>>,
 }
 
@@ -52,7 +53,7 @@ pub(crate) struct Outputs {
     pub(crate) cdn: Cdn,
     pub(crate) feed: watch::Sender<FeedPlan>,
     pub(crate) disk: Option<DiskHandle>,
-    pub(crate) store: watch::Sender<Store>,
+    pub(crate) tree: Arc<Tree>,
     pub(crate) proxy: Arc<Proxy>,
     /// What the proxy had downloaded before this agent started.
     pub(crate) earlier_bytes: u64,
@@ -118,6 +119,7 @@ impl EngineTask {
                 () = end.cancelled() => break,
                 Some(event) = self.inputs.transport.recv() => self.outputs.links.handle(event),
                 Some(event) = self.inputs.events.recv() => self.io(event),
+                Some(event) = self.inputs.player.recv() => self.io(event),
                 Some(event) = self.inputs.session.recv() => self.session(event),
                 Some(answer) = self.inputs.queries.recv() => {
                     // An app asks before it leaves, and its last report must be complete.
@@ -178,7 +180,7 @@ impl EngineTask {
             return; // The read was cancelled after this event was sent.
         }
         if let Event::Fetch { id, update: core::FetchUpdate::Body(_) } = &event
-            && self.outputs.proxy.state().reused.remove(id)
+            && self.outputs.proxy.shell().reused.remove(id)
         {
             let before = self.snapshot().counters.bytes_from_cdn;
             self.handle(event);
@@ -205,7 +207,7 @@ impl EngineTask {
             SessionEvent::Signal(signal) => self.outputs.links.signal(*signal),
             SessionEvent::Detached => {
                 self.outputs.milestones.attached.send_replace(false);
-                self.outputs.store.send_modify(|it| it.is_cdn_closed = false);
+                self.tell_proxy(proxy::Event::CdnClosed(false));
                 self.handle(Event::SessionLost);
             }
         }
@@ -217,7 +219,7 @@ impl EngineTask {
                 let names = assignment.neighbours().map(|peer| peer.to_string());
                 self.request(SessionRequest::Neighbours(names.collect()));
                 let is_closed = assignment.mesh.cdn == core::CdnAccess::Closed;
-                self.outputs.store.send_modify(|it| it.is_cdn_closed = is_closed);
+                self.tell_proxy(proxy::Event::CdnClosed(is_closed));
                 self.handle(Event::Assignment { assignment, upload_bps: self.upload_bps });
             }
             Err(faults) => {
@@ -287,9 +289,16 @@ impl EngineTask {
             self.outputs.milestones.playable.get_or_init(|| self.now());
         }
         if let Publication::Header(statement) | Publication::Listed(statement) = &publication {
-            self.outputs.proxy.observe(statement);
+            self.outputs.proxy.client.borrow().follow(statement);
         }
-        self.outputs.store.send_modify(|store| store.apply(publication));
+        self.tell_proxy(proxy::Event::Published(publication));
+    }
+
+    /// An agent that is leaving still serves its children, but no longer the player.
+    fn tell_proxy(&self, event: proxy::Event) {
+        if self.outputs.proxy.is_attached(&self.outputs.tree) {
+            self.outputs.proxy.handle(event);
+        }
     }
 
     fn want_feed(&self, wanted: bool, shift: Option<v1::TimeShift>) {
@@ -326,7 +335,7 @@ impl EngineTask {
         } = self.snapshot();
         let (backlogged_ms, backlogged_bytes) = self.outputs.links.backlog.totals();
         let whole_ms = |time: Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
-        let proxy = self.outputs.proxy.state();
+        let proxy = self.outputs.proxy.statistics();
         let report = PeerReport {
             bytes_from_cdn: counters.bytes_from_cdn + proxy.plain_bytes
                 - self.outputs.earlier_bytes,
@@ -334,7 +343,7 @@ impl EngineTask {
             bytes_pulled: counters.bytes_from_standby,
             bytes_to_peers: counters.bytes_to_peers,
             buffer_ms: whole_ms(playout.buffer),
-            latency_ms: whole_ms(proxy.latency().unwrap_or(playout.latency)),
+            latency_ms: whole_ms(proxy.latency.unwrap_or(playout.latency)),
             stalls: playout.stalls,
             stall_ms: whole_ms(playout.stalled),
             cdn_overrun_bytes: counters.cdn_overrun_bytes,
@@ -342,7 +351,7 @@ impl EngineTask {
             backlogged_ms,
             backlogged_bytes,
             join_ms: self.outputs.milestones.playable.get().copied().map_or(0, whole_ms),
-            download_bps: proxy.rate.fastest_bps,
+            download_bps: proxy.fastest_bps,
             client: ClientKind::Native,
             upload_bps,
             cdn_ignores_ranges,
@@ -351,7 +360,7 @@ impl EngineTask {
             span,
             keeps: self.outputs.disk.is_some(),
             cdn_bps,
-            marked_per_viewer: proxy.is_marked(),
+            marked_per_viewer: proxy.is_marked,
         };
         let report = convert::report_out(&report);
         self.outputs.reports.send_replace(report);

@@ -1,17 +1,17 @@
 //! The native peer: WebRTC links, the session with the orchestrator, CDN reads, and a local HLS
 //! proxy.
 //!
-//! This crate is a shell around the relay engine of [`espalier_peer_core`]. It does the engine's
-//! I/O and makes none of the engine's decisions.
+//! This crate is a shell around the relay engine of [`espalier_peer_core`] and the proxy engine of
+//! [`espalier_peer_proxy`]. It does their I/O and makes none of their decisions.
 //!
 //! ```text
-//!  orchestrator ◄─► session ─┐                   ┌─► store ◄─ proxy ◄─ any player
+//!  orchestrator ◄─► session ─┐                   ┌─► proxy (ProxyEngine) ◄─► any player
 //!  signer       ──► feed ────┤                   │
 //!  CDN          ──► cdn ─────┼─► engine task ────┼─► session, feed, cdn
 //!  neighbours   ◄─► links ───┘   (RelayEngine)   └─► links
 //! ```
 //!
-//! Invariant: every arrow is a bounded channel, or a value of which only the latest state matters.
+//! Invariant: every arrow is a bounded channel, a call into the proxy, or a value of which only the latest state matters.
 //! The engine's task never waits for another task.
 
 mod agent;
@@ -19,6 +19,7 @@ pub mod app;
 mod attendee;
 mod backoff;
 mod cdn;
+mod completed_objects;
 mod config;
 mod disk;
 mod endpoint;
@@ -34,15 +35,14 @@ mod proxy;
 mod retry_limiter;
 mod session;
 mod stats;
-mod store;
 mod translate;
 pub mod transport;
 
 pub use agent::{Agent, StartError};
 pub use attendee::Attendee;
-pub use cdn::TrustedOrigin;
 pub use config::{AgentConfig, AppSession, DiskConfig};
 pub use endpoint::EndpointError;
+pub use espalier_peer_proxy::TrustedOrigin;
 pub use espalier_protocol::{DeviceClass, PeerProfile};
 pub use port::PublicPort;
 pub use session::SessionEnd;

@@ -12,6 +12,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use espalier_peer_proxy::server;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
@@ -98,13 +99,6 @@ impl RetryLimiter {
             known.asked = known.asked.max(now + asked.unwrap_or_default().min(LONGEST_ASKED));
         });
     }
-}
-
-/// Returns the scheme, host and port of a URI.
-pub(crate) fn server(uri: &str) -> &str {
-    let host = uri.find("://").map_or(0, |at| at + 3);
-    let end = uri[host..].find(['/', '?', '#']);
-    end.map_or(uri, |end| &uri[..host + end])
 }
 
 #[cfg(test)]

@@ -8,44 +8,52 @@ use axum::Router;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse as _;
 use axum::routing::get;
-use espalier_media::ObjectKind;
+use espalier_media::{MasterHeader, ObjectKind};
 use espalier_peer_core::{
     Counters, LinkSnapshot, PeerRole, Reason, Snapshot, Source, SourceState, TrackSnapshot,
 };
+use espalier_peer_proxy::Store;
 use serde_json::{Value, json};
 
+use crate::completed_objects::CompletedObject;
 use crate::identity::Identity;
 use crate::proxy::{Proxy, Tree};
-use crate::store::{CompletedObject, Store};
 use crate::whole_ms;
 
 /// Creates the routes `/stats`, `/metrics` and `/healthz`.
 pub(crate) fn router(proxy: &Arc<Proxy>, tree: &Arc<Tree>) -> Router {
-    let route = |kind: &'static str, render: fn(&Tree, &Snapshot) -> String| {
+    let route = |kind: &'static str, render: fn(&Proxy, &Tree, &Snapshot) -> String| {
         let (proxy, tree) = (Arc::clone(proxy), Arc::clone(tree));
         get(move || async move {
             let Some(mut snapshot) = tree.engine.snapshot().await else {
                 return (StatusCode::SERVICE_UNAVAILABLE, "the engine has ended\n").into_response();
             };
-            let state = proxy.state();
-            snapshot.counters.bytes_from_cdn += state.plain_bytes;
-            snapshot.counters.bypassed_objects = state.bypassed_objects;
-            snapshot.playout.latency = state.latency().unwrap_or(snapshot.playout.latency);
-            drop(state);
-            ([(header::CONTENT_TYPE, kind)], render(&tree, &snapshot)).into_response()
+            let own = proxy.statistics();
+            snapshot.counters.bytes_from_cdn += own.plain_bytes;
+            snapshot.counters.bypassed_objects = own.bypassed_objects;
+            snapshot.playout.latency = own.latency.unwrap_or(snapshot.playout.latency);
+            ([(header::CONTENT_TYPE, kind)], render(&proxy, &tree, &snapshot)).into_response()
         })
     };
     Router::new()
-        .route("/stats", route("application/json", |tree, it| document(tree, it).to_string()))
-        .route("/metrics", route("text/plain; version=0.0.4", exposition))
-        .route("/healthz", route("text/plain; charset=utf-8", |_, _| "ok\n".to_owned()))
+        .route(
+            "/stats",
+            route("application/json", |proxy, tree, snapshot| {
+                document(proxy, tree, snapshot).to_string()
+            }),
+        )
+        .route(
+            "/metrics",
+            route("text/plain; version=0.0.4", |_, tree, snapshot| exposition(tree, snapshot)),
+        )
+        .route("/healthz", route("text/plain; charset=utf-8", |_, _, _| "ok\n".to_owned()))
 }
 
-fn document(tree: &Tree, snapshot: &Snapshot) -> Value {
+fn document(proxy: &Proxy, tree: &Tree, snapshot: &Snapshot) -> Value {
     let Identity { peer, channel, role, started, milestones } = &tree.identity;
     let generation = snapshot.generation;
     let children = snapshot.links.iter().filter(|link| link.child);
-    let store = tree.store.borrow();
+    let master = proxy.shell().engine().store().and_then(Store::master);
     json!({
         "peer": peer.to_string(),
         "channel": channel,
@@ -73,7 +81,7 @@ fn document(tree: &Tree, snapshot: &Snapshot) -> Value {
         "playout": {
             "buffer_ms": whole_ms(snapshot.playout.buffer),
             "behind_live_ms": whole_ms(snapshot.playout.latency),
-            "latency_ms": store.latency_ms,
+            "latency_ms": tree.completed.latency_ms(),
             "stalls": snapshot.playout.stalls,
             "stall_ms": whole_ms(snapshot.playout.stalled),
         },
@@ -84,7 +92,7 @@ fn document(tree: &Tree, snapshot: &Snapshot) -> Value {
             "tree_byte": snapshot.first_tree_byte.map(whole_ms),
             "playable_playlist": milestones.playable.get().copied().map(whole_ms),
         },
-        "objects": store.completed.entries().iter().map(|entry| object(&store, entry)).collect::<Vec<_>>(),
+        "objects": tree.completed.entries().iter().map(|entry| object(master.as_deref(), entry)).collect::<Vec<_>>(),
     })
 }
 
@@ -119,9 +127,9 @@ fn link(link: &LinkSnapshot) -> Value {
     })
 }
 
-fn object(store: &Store, entry: &CompletedObject) -> Value {
+fn object(master: Option<&MasterHeader>, entry: &CompletedObject) -> Value {
     let key = entry.descriptor.key;
-    let track = store.master.as_ref().and_then(|it| it.track(key.track.whole()));
+    let track = master.and_then(|it| it.track(key.track.whole()));
     json!({
         "track": track.map_or_else(|| key.track.0.to_string(), |it| it.name.clone()),
         "epoch": key.epoch,
@@ -196,7 +204,7 @@ fn exposition(tree: &Tree, snapshot: &Snapshot) -> String {
     line("stalls_total", "counter", f64::from(playout.stalls));
     line("stalled_seconds_total", "counter", stalled);
     line("buffer_seconds", "gauge", playout.buffer.as_secs_f64());
-    let latency = float(tree.store.borrow().latency_ms) / 1e3;
+    let latency = float(tree.completed.latency_ms()) / 1e3;
     line("latency_seconds", "gauge", latency);
     let behind_live = playout.latency.as_secs_f64();
     line("behind_live_seconds", "gauge", behind_live);

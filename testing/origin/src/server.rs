@@ -7,7 +7,7 @@ use axum::body::Bytes;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::serve::ListenerExt as _;
-use espalier_process::{RequestedRange, requested_range};
+use espalier_media::{RequestedRange, requested_range};
 use tokio::net::TcpListener;
 
 /// Serves routes on a free port, until the runtime ends.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use espalier_peer_core::PeerRole;
+use espalier_peer_proxy::Event;
 use futures::future::OptionFuture;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{broadcast, mpsc, oneshot};
@@ -16,6 +17,7 @@ use tonic::Code;
 
 use super::{AppEvent, Consent, Shared, Statistics, Terms};
 use crate::agent::{listen, serve};
+use crate::cdn::access;
 use crate::proxy::router;
 use crate::{Agent, AgentConfig, SessionEnd, error_chain};
 
@@ -99,20 +101,19 @@ impl Membership {
     async fn review(&mut self) {
         let (terms, now) = (self.shared.state().terms.clone(), Instant::now());
         let is_changed = self.terms.replace(terms.clone()).as_ref() != Some(&terms);
-        let is_playing = self.shared.proxy.state().presence.is_playing(now);
+        let is_playing = self.shared.proxy.presence(|presence, now| presence.is_playing(now));
         self.shared.state().playback.count(is_playing, now);
-        let redirected = self.shared.proxy.state().redirected.take();
+        let redirected = self.shared.proxy.shell().redirected.take();
         if let Some(reason) = redirected {
             self.tell(AppEvent::Outside(reason));
         }
-        let is_marked = self.shared.proxy.state().is_marked();
-        let (stay, may_join) = {
-            let state = &mut *self.shared.proxy.state();
+        let is_marked = self.shared.proxy.statistics().is_marked;
+        let (stay, may_join) = self.shared.proxy.presence(|presence, now| {
             if is_changed {
-                state.presence.bar(now, false);
+                presence.bar(now, false);
             }
-            (self.agent.as_ref().map(|_| state.presence.stay(now)), state.presence.may_join(now))
-        };
+            (self.agent.as_ref().map(|_| presence.stay(now)), presence.may_join(now))
+        });
         let reason = match stay {
             _ if terms.consent == Consent::Off => "the viewer has not consented".to_owned(),
             _ if terms.is_paused => "the app has paused sharing".to_owned(),
@@ -132,14 +133,14 @@ impl Membership {
         if consent == Consent::Receive {
             (config.role, config.upload_bps) = (PeerRole::Consumer, 0);
         }
-        self.shared.proxy.client.borrow().set_credentials(&config);
+        self.shared.proxy.handle(Event::Access(access(&config)));
         match Agent::start(config).await {
             Ok(agent) => {
-                self.shared.proxy.state().presence.taken();
+                self.shared.proxy.presence(|presence, _| presence.taken());
                 self.agent = Some(agent);
             }
             Err(error) => {
-                self.shared.proxy.state().presence.bar(Instant::now() + TRY_AGAIN, false);
+                self.shared.proxy.presence(|presence, now| presence.bar(now + TRY_AGAIN, false));
                 self.tell(AppEvent::Outside(error_chain(&error)));
             }
         }
@@ -153,7 +154,7 @@ impl Membership {
             self.tell(AppEvent::Joined);
         } else if tree.identity.milestones.session_open.get().is_none() {
             // The session will say why it cannot be opened.
-            self.shared.proxy.state().presence.taken();
+            self.shared.proxy.presence(|presence, _| presence.taken());
         }
     }
 
@@ -183,8 +184,8 @@ impl Membership {
                 (AppEvent::Outside(end.to_string()), TRY_AGAIN)
             }
         };
-        let until = Instant::now() + pause.mul_f64(rand::random_range(0.5..1.5));
-        self.shared.proxy.state().presence.bar(until, true);
+        let pause = pause.mul_f64(rand::random_range(0.5..1.5));
+        self.shared.proxy.presence(|presence, now| presence.bar(now + pause, true));
         self.leave(event, Duration::ZERO).await;
     }
 
@@ -194,7 +195,7 @@ impl Membership {
             {
                 let mut state = self.shared.state();
                 (state.earlier, state.present) = (state.statistics(), Statistics::default());
-                self.shared.proxy.state().tree = None;
+                self.shared.proxy.attach(None);
             }
             agent.leave(handover).await;
         }

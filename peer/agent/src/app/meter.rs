@@ -65,7 +65,9 @@ impl Meter {
             }
             match timeout(ANSWER, self.send()).await.ok().flatten() {
                 Some(answer) if !answer.recording => return,
-                Some(answer) if answer.admitted => self.shared.proxy.state().presence.admitted(),
+                Some(answer) if answer.admitted => {
+                    self.shared.proxy.presence(|presence, _| presence.admitted())
+                }
                 Some(_) => {}
                 None => self.nodes.advance(),
             }
@@ -101,7 +103,8 @@ impl Meter {
             Consent::Share => "share",
         };
         if last || !is_same || before.is_none() {
-            let (rendition, bitrate_bps) = self.shared.proxy.state().variant().unwrap_or_default();
+            let (rendition, bitrate_bps) =
+                self.shared.proxy.shell().engine().variant().unwrap_or_default();
             let measurement = v1::Measurement {
                 before,
                 after: Some(after),

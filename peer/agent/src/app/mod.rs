@@ -127,7 +127,7 @@ impl Shared {
 
     fn statistics(&self) -> Statistics {
         let mut all = self.state().statistics();
-        all.bytes_from_cdn += self.proxy.state().plain_bytes;
+        all.bytes_from_cdn += self.proxy.statistics().plain_bytes;
         all
     }
 }
@@ -171,8 +171,7 @@ impl AppViewer {
             let nodes = Endpoints::new(&config.orchestrators, config.authorities.clone())?;
             let wanted = config.listen.take().unwrap_or(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
             let (listener, address) = listen(wanted).await?;
-            let proxy = Proxy::new(&config, true)?;
-            proxy.root.get_or_init(|| format!("http://{address}/{}/", proxy.folder));
+            let proxy = Proxy::new(&config, Some(address))?;
             let session = Arc::new(AppSession {
                 is_measured: player.is_some(),
                 ticket: watch::Sender::default(),
@@ -213,7 +212,7 @@ impl AppViewer {
     /// Records what the player does, and how much it has buffered.
     pub fn set_player_state(&self, state: PlayerState, buffer: Option<Duration>) {
         self.shared.state().playback.told(state, Instant::now());
-        self.shared.proxy.state().buffer = buffer.map(|it| (it, Instant::now()));
+        self.shared.proxy.handle(espalier_peer_proxy::Event::Buffer(buffer));
     }
 
     /// Returns the counters. They are up to a quarter of a second old.

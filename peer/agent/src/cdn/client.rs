@@ -1,6 +1,6 @@
 //! Sends a viewer's requests to the CDN, with its cookies and its player's headers.
 //!
-//! Redirects are followed here, so that each hop gets only the headers that `credentials` allows for it.
+//! Redirects are followed here, so that each hop gets only the headers that the proxy engine allows for it.
 //! reqwest compares a hop only with the one before it, ignores the scheme, and knows no custom headers.
 //!
 //! The engine's downloads share one back-off for each server. If the master playlist names several CDNs,
@@ -13,14 +13,16 @@ use std::time::{Duration, SystemTime};
 use espalier_media::dash::Known;
 use espalier_media::{MasterHeader, Statement};
 use espalier_peer_core::PeerId;
+use espalier_peer_proxy::{Access, CookieJar, Credentials, Source, server, web_url};
 use reqwest::cookie::{CookieStore as _, Jar};
-use reqwest::header::{COOKIE, HeaderMap, HeaderName, HeaderValue, LOCATION, RETRY_AFTER};
+use reqwest::header::{
+    AUTHORIZATION, COOKIE, HeaderMap, HeaderName, HeaderValue, LOCATION, RETRY_AFTER,
+};
 use reqwest::{ClientBuilder, RequestBuilder, Response, StatusCode, Url, redirect};
 use tokio::time::Instant;
 
-use super::credentials::Credentials;
 use super::response::CdnError;
-use crate::retry_limiter::{RetryLimiter, server};
+use crate::retry_limiter::RetryLimiter;
 use crate::{AgentConfig, lock};
 
 /// How long a CDN that has failed is asked after the others.
@@ -38,7 +40,7 @@ pub(crate) struct CdnClient {
     http: reqwest::Client,
     peer: Option<PeerId>,
     jar: Arc<Jar>,
-    credentials: Arc<Mutex<Credentials>>,
+    credentials: Arc<Credentials>,
     retry_limiter: Arc<RetryLimiter>,
     cdns: Arc<Mutex<Cdns>>,
     pub(super) mpd: Arc<super::playlist::Mpd>,
@@ -68,44 +70,23 @@ impl CdnClient {
         })
     }
 
-    /// Takes the viewer's token, and the origins that get its player's credentials.
-    pub(crate) fn set_credentials(&self, config: &AgentConfig) {
-        self.credentials().configure(config);
+    /// Returns the same client with the headers that the proxy engine knows now.
+    pub(crate) fn with(&self, credentials: Arc<Credentials>) -> Self {
+        Self { credentials, ..self.clone() }
     }
 
-    /// Keeps a player's headers for all further requests to a server, also those of the engine.
-    pub(crate) fn remember(&self, uri: &str, headers: Option<&HeaderMap>) {
-        if let Some((url, headers)) = web_url(uri).zip(headers) {
-            self.credentials().remember(&url, headers);
+    pub(crate) fn cookies(&self) -> Arc<dyn CookieJar> {
+        Arc::new(Cookies(Arc::clone(&self.jar)))
+    }
+
+    /// Moves the user and the password in a stream's URL into a header.
+    pub(crate) fn source(&self, uri: &str) -> Source {
+        match self.http.get(uri).build() {
+            Ok(request) => {
+                Source { url: request.url().to_string(), login: request.headers().clone() }
+            }
+            Err(_) => Source { url: uri.to_owned(), login: HeaderMap::new() },
         }
-    }
-
-    /// Sets the stream's URL, and returns it without its user and password. All requests to its server
-    /// get them.
-    pub(crate) fn log_in(&self, uri: &str) -> String {
-        let Ok(request) = self.http.get(uri).build() else { return uri.to_owned() };
-        self.credentials().log_in(request.url(), request.headers().clone());
-        request.url().to_string()
-    }
-
-    /// Returns whether a request gets credentials here that the player does not have.
-    pub(crate) fn holds_credentials(&self, uri: &str) -> bool {
-        web_url(uri).is_some_and(|url| self.has_cookies(&url) || self.credentials().adds_any(&url))
-    }
-
-    /// Returns whether a request goes without credentials that the player has sent for it.
-    pub(crate) fn withholds_credentials(&self, uri: &str) -> bool {
-        web_url(uri).is_some_and(|url| self.credentials().withholds_any(&url))
-    }
-
-    /// Returns whether the CDN's answer may depend on who the viewer is.
-    pub(crate) fn identifies_viewer(&self, uri: &str) -> bool {
-        web_url(uri)
-            .is_some_and(|url| self.has_cookies(&url) || self.credentials().are_personal(&url))
-    }
-
-    fn has_cookies(&self, url: &Url) -> bool {
-        self.jar.cookies(url).is_some()
     }
 
     /// Returns a client that knows the same, and uses other connections.
@@ -144,7 +125,7 @@ impl CdnClient {
     }
 
     fn headers(&self, first: &Url, hop: &Url) -> HeaderMap {
-        let mut headers = self.credentials().headers(first, hop);
+        let mut headers = self.credentials.headers(first, hop);
         // The jar is not consulted for a request that has cookies already.
         if let Some(own) = headers.get_mut(COOKIE)
             && let Some(kept) = self.jar.cookies(hop)
@@ -225,10 +206,37 @@ impl CdnClient {
     fn cdns(&self) -> MutexGuard<'_, Cdns> {
         lock(&self.cdns)
     }
+}
 
-    fn credentials(&self) -> MutexGuard<'_, Credentials> {
-        lock(&self.credentials)
+#[derive(Debug)]
+struct Cookies(Arc<Jar>);
+
+impl CookieJar for Cookies {
+    fn has_any(&self, url: &Url) -> bool {
+        self.0.cookies(url).is_some()
     }
+}
+
+/// Returns the viewer's token, and the origins that get its player's credentials.
+pub(crate) fn access(config: &AgentConfig) -> Access {
+    Access {
+        nodes: config.orchestrators.clone(),
+        token: token(config).unwrap_or_default(),
+        trusted: config.send_credentials_to.clone(),
+    }
+}
+
+fn token(config: &AgentConfig) -> Option<HeaderMap> {
+    if config.token == "public" {
+        return None;
+    }
+    let mut bearer = HeaderValue::try_from(format!("Bearer {}", config.token)).ok()?;
+    bearer.set_sensitive(true);
+    let peer = HeaderValue::try_from(config.peer.to_string()).ok()?;
+    Some(HeaderMap::from_iter([
+        (AUTHORIZATION, bearer),
+        (HeaderName::from_static(PEER_HEADER), peer),
+    ]))
 }
 
 fn connections(peer: Option<PeerId>, jar: &Arc<Jar>) -> ClientBuilder {
@@ -242,10 +250,6 @@ fn connections(peer: Option<PeerId>, jar: &Arc<Jar>) -> ClientBuilder {
         .connect_timeout(SILENCE)
         .read_timeout(SILENCE)
         .redirect(redirect::Policy::none())
-}
-
-fn web_url(uri: &str) -> Option<Url> {
-    Url::parse(uri).ok().filter(|url| matches!(url.scheme(), "http" | "https"))
 }
 
 /// Returns the URL to which a response redirects.

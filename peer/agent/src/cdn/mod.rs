@@ -10,12 +10,10 @@
 //! | this one | starts and cancels reads, and reports their results to the engine |
 //! | `reader` | makes the reads, and limits them |
 //! | `client` | sends requests, and waits for failing servers |
-//! | `credentials` | decides which headers a request gets |
 //! | `response` | checks whether a response fits its request |
 //! | `playlist` | reads the text of playlists |
 
 mod client;
-mod credentials;
 mod playlist;
 mod reader;
 mod response;
@@ -27,9 +25,8 @@ use espalier_peer_core::{Event, FetchId, FetchRequest, FetchUpdate, PeerId};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
-pub(crate) use client::CdnClient;
-pub use credentials::TrustedOrigin;
-pub(crate) use playlist::{read_body, read_playlist, read_text};
+pub(crate) use client::{CdnClient, access};
+pub(crate) use playlist::{read_body, read_playlist};
 pub(crate) use response::CdnError;
 
 use crate::proxy::Proxy;
@@ -80,7 +77,7 @@ impl Cdn {
     pub(crate) fn cancel(&mut self, id: FetchId) {
         if self.running.remove(&id).is_some() {
             tracing::debug!(read = id.0, "a read from the CDN is cancelled");
-            self.reader.proxy.state().reused.remove(&id);
+            self.reader.proxy.shell().reused.remove(&id);
         }
     }
 

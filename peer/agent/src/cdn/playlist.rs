@@ -20,7 +20,7 @@ pub(crate) async fn read_playlist(
     http: &CdnClient,
     uri: &str,
     refuses_drm: bool,
-    delay: impl Fn() -> Duration,
+    delay: Duration,
 ) -> Result<(Vec<u8>, String), CdnError> {
     let get =
         |uri: String, limit| Box::pin(async move { read_text(http, &uri, Some(limit)).await });
@@ -49,12 +49,12 @@ pub(crate) async fn read_playlist(
         }
         *loaded = Some(Instant::now());
     }
-    let text = reader.playlist(uri, &http.signed(), usize::MAX, SystemTime::now() - delay())?;
+    let text = reader.playlist(uri, &http.signed(), usize::MAX, SystemTime::now() - delay)?;
     Ok((text.into(), uri.to_owned()))
 }
 
 /// Reads a text. The time `limit` applies to each hop.
-pub(crate) async fn read_text(
+async fn read_text(
     http: &CdnClient,
     uri: &str,
     limit: Option<Duration>,

@@ -6,15 +6,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use espalier_media::limits::MAX_OBJECT_LEN;
 use espalier_peer_core::{Event, FetchId, FetchRequest, FetchUpdate, PeerId};
+use espalier_peer_proxy::{DownloadEnd, DownloadSource};
 use reqwest::header::RANGE;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
 
 use super::client::CdnClient;
 use super::response::{CdnError, is_partial};
-use crate::proxy::Proxy;
+use crate::proxy::{Download, Proxy};
 
 /// How many objects are read at once.
 const MAX_CONCURRENT: usize = 8;
@@ -48,37 +50,50 @@ impl Reader {
 
     /// Reads an object at this viewer's own URL. Reports its bytes as they arrive.
     pub(super) async fn object(&self, request: &FetchRequest) -> Result<(), CdnError> {
-        let uri = self.proxy.own_url(request).await;
-        let uri = uri.ok_or(CdnError::Unusable("the viewer's playlist does not list it"))?;
-        let own = FetchRequest { uri, ..request.clone() };
-        if let Some(bytes) = self.proxy.copy(&own).await {
-            let started = FetchUpdate::Started {
-                partial: own.range.is_some(),
-                length: Some(bytes.len() as u64),
-            };
-            for update in [FetchUpdate::Sent, started, FetchUpdate::Body(bytes)] {
-                self.update(own.id, update).await;
+        let mut download = Download::new(&self.proxy, request.clone());
+        let uri = match download.source().await {
+            DownloadSource::Url(uri) => uri,
+            DownloadSource::Copy(bytes) => {
+                self.reuse(request, bytes).await;
+                return Ok(());
             }
-            return Ok(());
-        }
-        let outcome = tokio::select! {
-            outcome = self.resource(&own) => outcome,
-            () = self.proxy.changed_cdn(own.object) => Err(CdnError::Unusable("the player has left this CDN")),
+            DownloadSource::Unlisted => {
+                return Err(CdnError::Unusable("the viewer's playlist does not list it"));
+            }
         };
-        if own.uri != request.uri && outcome.as_ref().is_err_and(CdnError::has_expired) {
-            self.proxy.expired(own.object).await;
-        }
-        outcome
+        let own = FetchRequest { uri, ..request.clone() };
+        let http = self.http.with(download.credentials());
+        let outcome = tokio::select! {
+            outcome = self.resource(&http, &own) => outcome,
+            () = download.stopped() => Err(CdnError::Unusable("the player has left this CDN")),
+        };
+        download.end =
+            outcome.as_ref().cloned().unwrap_or_else(|error| DownloadEnd::Failed(error.failure()));
+        outcome.map(drop)
     }
 
-    async fn resource(&self, request: &FetchRequest) -> Result<(), CdnError> {
+    /// Reports bytes that the player has downloaded.
+    async fn reuse(&self, request: &FetchRequest, bytes: Bytes) {
+        self.proxy.shell().reused.insert(request.id);
+        let length = Some(bytes.len() as u64);
+        let started = FetchUpdate::Started { partial: request.range.is_some(), length };
+        for update in [FetchUpdate::Sent, started, FetchUpdate::Body(bytes)] {
+            self.update(request.id, update).await;
+        }
+    }
+
+    async fn resource(
+        &self,
+        http: &CdnClient,
+        request: &FetchRequest,
+    ) -> Result<DownloadEnd, CdnError> {
         let _turn = self.turns.acquire().await;
         let (is_urgent, mut asked) = (request.object.track.is_parts(), Instant::now());
         let begins = async {
             self.update(request.id, FetchUpdate::Sent).await;
             asked = Instant::now();
         };
-        let sent = self.http.get(&request.uri, is_urgent, begins, |get| match request.range {
+        let sent = http.get(&request.uri, is_urgent, begins, |get| match request.range {
             Some(range) => get.header(RANGE, range.http_value()),
             None => get,
         });
@@ -99,8 +114,7 @@ impl Reader {
             }
             self.update(request.id, FetchUpdate::Body(bytes)).await;
         }
-        self.proxy.state().rate.measured(read, asked.elapsed() / running, Instant::now());
-        Ok(())
+        Ok(DownloadEnd::Complete { length: read, time: asked.elapsed() / running })
     }
 
     pub(super) async fn update(&self, id: FetchId, update: FetchUpdate) {

@@ -1,8 +1,8 @@
 //! Checks whether a response of the CDN fits its request, and says why a read failed.
 
 use espalier_media::ByteRange;
-use espalier_media::hls::PlaylistError;
 use espalier_peer_core::FetchUpdate;
+use espalier_peer_proxy::Failure;
 use reqwest::StatusCode;
 use reqwest::header::{CONTENT_RANGE, HeaderMap};
 
@@ -17,8 +17,6 @@ pub(crate) enum CdnError {
     ContentRange(String),
     #[error("the body is longer than {0} bytes")]
     TooLong(u64),
-    #[error("the response is not a valid playlist")]
-    NoPlaylist(#[from] PlaylistError),
     #[error("{0}")]
     Unusable(&'static str),
     #[error(transparent)]
@@ -39,14 +37,13 @@ impl CdnError {
         if let Self::Status(status) = self { Some(*status) } else { None }
     }
 
-    /// Returns whether the reason may be that the viewer's URL has expired.
-    pub(crate) fn has_expired(&self) -> bool {
-        self.status().is_some_and(|it| matches!(it.as_u16(), 401 | 403 | 404 | 410))
-    }
-
-    /// Returns whether the server does not let this viewer in.
-    pub(crate) fn is_refusal(&self) -> bool {
-        self.status().is_some_and(|status| matches!(status.as_u16(), 401 | 403))
+    /// Returns the same for the proxy engine.
+    pub(crate) fn failure(&self) -> Failure {
+        match self.status() {
+            Some(status) => Failure::Status(status),
+            None if matches!(self, Self::Http(_)) => Failure::Unreachable(error_chain(self)),
+            None => Failure::Unusable(error_chain(self)),
+        }
     }
 
     pub(super) fn into_update(self) -> FetchUpdate {

@@ -57,7 +57,7 @@ impl Scene {
     async fn new() -> Self {
         let base = format!("http://{}", serve(Router::new().fallback(mood)).await);
         let (sender, events) = mpsc::channel(64);
-        let proxy = Proxy::new(&crate::AgentConfig::new("", "demo", ""), false).unwrap();
+        let proxy = Proxy::new(&crate::AgentConfig::new("", "demo", ""), None).unwrap();
         Self {
             base,
             cdn: Cdn::new(PeerId(0xaa), Arc::clone(&proxy), sender).unwrap(),
@@ -117,14 +117,14 @@ async fn only_a_long_read_tells_how_fast_the_connection_is() {
     let mut scene = Scene::new().await;
     scene.fetch("/whole", None);
     scene.outcome().await;
-    assert_eq!(scene.proxy.state().rate.fastest_bps, 0);
+    assert_eq!(scene.proxy.statistics().fastest_bps, 0);
     scene.fetch("/long", None);
     scene.outcome().await;
-    let fastest = scene.proxy.state().rate.fastest_bps;
+    let fastest = scene.proxy.statistics().fastest_bps;
     assert!(fastest > 0);
     scene.fetch("/long", None);
     scene.outcome().await;
-    assert!(scene.proxy.state().rate.fastest_bps >= fastest);
+    assert!(scene.proxy.statistics().fastest_bps >= fastest);
 }
 
 #[tokio::test]

@@ -91,7 +91,7 @@ impl Disk {
     /// Stores the tracks with which the relay has started.
     async fn fill(&self, live: Feed) -> Option<()> {
         let master =
-            self.tree.store.clone().wait_for(|it| !it.is_empty()).await.ok()?.master.clone()?;
+            self.proxy.published(|store| store.master().filter(|_| !store.is_empty())).await;
         let received = self.tree.engine.snapshot().await?.tracks;
         let is_received = |name: &str| {
             received.iter().any(|it| it.track.as_str().trim_end_matches("-parts") == name)
@@ -144,13 +144,11 @@ impl Disk {
 
     /// Returns a segment's bytes if the engine receives them anyway, whole or in parts.
     async fn relayed(&self, &Descriptor { key, .. }: &Descriptor) -> Option<Vec<u8>> {
-        let (mut store, forms) =
-            (self.tree.store.clone(), [key, ObjectKey { track: key.track.parts(), ..key }]);
-        let settled = store.wait_for(|store| forms.iter().any(|it| store.has_reached(*it)));
-        let key = settled
-            .await
-            .ok()
-            .and_then(|store| forms.into_iter().find(|it| store.has_received(*it)))?;
-        Some(self.tree.chunks(key).await?.concat())
+        let forms = [key, ObjectKey { track: key.track.parts(), ..key }];
+        let settled = self.proxy.published(|store| {
+            let is_settled = forms.iter().any(|form| store.has_reached(*form));
+            is_settled.then(|| forms.into_iter().find(|form| store.has_received(*form)))
+        });
+        Some(self.proxy.chunks(settled.await?).await?.concat())
     }
 }

@@ -1,155 +1,195 @@
-//! The local proxy, through which the players of `espalier-peer` and of apps get their stream.
+//! The shell of the proxy engine, through which the players of `espalier-peer` and of apps get their stream.
 //!
 //! ```text
-//!  player ─► routes ─┬─► playlists ─────────────► the viewer's CDN
-//!                    └─► media ─┬─► transfer ───► the viewer's CDN
-//!                               └─► matcher ────► tree: the store and the engine of an agent
+//!  player ◄─► routes ─┐                  ┌─► calls ◄─► the viewer's CDN
+//!                     ├─► ProxyEngine ───┤
+//!  relay engine ──────┘                  └─► relay engine
 //! ```
 //!
-//! Invariants:
-//! - The player reads the viewer's own playlists, and notices nothing when an agent comes or goes. The
-//!   tree's playlists stand in only for a viewer that cannot load the channel's (`fallback`).
-//! - Only URLs that these playlists name are requested, so the proxy is not an open one.
+//! It moves bytes, and makes no decisions. The task that has an event passes it to the engine itself, under
+//! a lock, because the relay engine's task must neither wait for another task nor drop a publication.
 
-mod blocking;
-mod catalogue;
-mod copies;
-mod delta;
-mod demand;
+mod calls;
 mod downloads;
-mod drift;
-mod fallback;
-mod listing;
-mod matcher;
-mod media;
-mod playlists;
-mod presence;
-mod rate;
 mod routes;
-mod segment_lines;
-mod shift;
-mod signed_playlist;
-mod sources;
-mod steering;
 #[cfg(test)]
 mod tests;
-mod transfer;
-mod tree;
-mod uploads;
-mod urls;
 
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::collections::{BTreeSet, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::task::Poll;
 use std::time::Duration;
 
-use espalier_media::TrackKind;
+use bytes::Bytes;
+use espalier_media::ObjectKey;
+use espalier_peer_core::{self as relay, FetchId};
+use espalier_peer_proxy::{
+    CallId, Command, DownloadId, Event, Notice, Presence, ProxyConfig, ProxyEngine, RequestId,
+    Statistics, Store,
+};
 use espalier_proto::v1;
-use reqwest::header::HeaderMap;
-use ring::hmac;
-use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, sleep_until};
+use tokio_util::task::AbortOnDropHandle;
 
-use self::matcher::Matcher;
+pub(crate) use self::downloads::Download;
 pub(crate) use self::routes::{allow_all_origins, router};
-pub(crate) use self::tree::Tree;
-use self::urls::Urls;
-use crate::cdn::CdnClient;
+use crate::cdn::{CdnClient, access};
+use crate::completed_objects::CompletedObjects;
 use crate::config::AgentConfig;
+use crate::engine_handle::EngineHandle;
+use crate::identity::Identity;
+use crate::lock;
+
+/// A running agent, as the local server sees it.
+#[derive(Debug)]
+pub(crate) struct Tree {
+    pub(crate) engine: EngineHandle,
+    /// The proxy's own channel to the relay engine, which downloads cannot fill.
+    pub(crate) player: mpsc::Sender<relay::Event>,
+    pub(crate) identity: Identity,
+    pub(crate) completed: CompletedObjects,
+}
 
 #[derive(Debug)]
 pub(crate) struct Proxy {
     /// The first folder of all local URLs: the channel's name, or a secret in an app.
     pub(crate) folder: String,
-    /// That folder's URL in an app. Other hosts may use `espalier-peer`, so its URLs are relative.
-    pub(crate) root: OnceLock<String>,
-    is_app: bool,
-    /// The viewer's own URL of the stream, and the channel's.
-    source: Option<String>,
-    origin: watch::Sender<Option<String>>,
-    generated_at: Option<String>,
     /// Changes with the device's network.
     pub(crate) client: watch::Sender<CdnClient>,
-    /// Signs the local URLs that contain a remote one.
-    key: hmac::Key,
-    /// Announces each request of a player.
-    requests: watch::Sender<()>,
-    copies: copies::Copies,
-    state: Mutex<State>,
+    /// Announces each event.
+    changes: watch::Sender<()>,
+    this: Weak<Self>,
+    /// An app causes events on its own threads.
+    runtime: Handle,
+    shell: Mutex<Shell>,
 }
 
-#[derive(Debug, Default)]
-pub(crate) struct State {
-    catalogue: catalogue::Catalogue,
-    fallback: fallback::Fallback,
-    steering: steering::Steering,
-    demand: demand::Demand,
-    /// The delta updates of each media playlist.
-    deltas: HashMap<String, delta::Deltas>,
-    uploads: uploads::Uploads,
-    matchers: HashMap<TrackKind, Matcher>,
-    /// When the master playlist was last loaded to get a new session.
-    renewed_at: Option<Instant>,
-    /// Whether the last request behind live has waited in vain for its descriptor.
-    lacks_archive: bool,
-    pub(crate) presence: presence::Presence,
-    pub(crate) rate: rate::Rate,
-    pub(crate) tree: Option<Arc<Tree>>,
-    /// The buffer that an app has reported, and when.
-    pub(crate) buffer: Option<(Duration, Instant)>,
+/// The engine, and where its commands go.
+#[derive(Debug)]
+pub(crate) struct Shell {
+    engine: ProxyEngine,
+    /// The engine's clock begins here.
+    started: Instant,
+    timer: Option<(Duration, AbortOnDropHandle<()>)>,
+    last_id: u64,
+    /// The engine bounds what waits in these channels.
+    requests: HashMap<RequestId, mpsc::UnboundedSender<Command>>,
+    downloads: HashMap<DownloadId, mpsc::UnboundedSender<Command>>,
+    calls: HashMap<CallId, AbortOnDropHandle<()>>,
+    tree: Option<Arc<Tree>>,
     /// Why the player was redirected to the CDN.
     pub(crate) redirected: Option<String>,
-    /// Whether that has ever happened for want of its credentials.
-    has_referred: bool,
-    /// Media bytes that came from the CDN without the engine.
-    pub(crate) plain_bytes: u64,
-    /// The engine's downloads that are answered with such bytes, which must not count twice.
-    pub(crate) reused: std::collections::BTreeSet<espalier_peer_core::FetchId>,
-    /// Objects that came from the CDN because their descriptors were overdue.
-    pub(crate) bypassed_objects: u64,
-}
-
-/// What a player has sent beside the path.
-#[derive(Debug, Default)]
-struct Asked {
-    headers: Option<HeaderMap>,
-    query: String,
-}
-
-impl Asked {
-    /// Returns the same request without the parameters that begin with one of these texts.
-    fn without(&self, prefixes: &[&str]) -> Self {
-        let is_kept = |pair: &&str| !prefixes.iter().any(|prefix| pair.starts_with(prefix));
-        let pairs: Vec<_> = self.query.split('&').filter(is_kept).collect();
-        Self { headers: self.headers.clone(), query: pairs.join("&") }
-    }
+    /// The relay engine's downloads that the player has made, whose bytes must not count twice.
+    pub(crate) reused: BTreeSet<FetchId>,
+    /// What the disk cache has downloaded.
+    stored_bytes: u64,
 }
 
 impl Proxy {
-    pub(crate) fn new(config: &AgentConfig, is_app: bool) -> reqwest::Result<Arc<Self>> {
-        let client = CdnClient::new((!is_app).then_some(config.peer))?;
-        client.set_credentials(config);
-        Ok(Arc::new(Self {
-            folder: if is_app {
-                format!("{:032x}", rand::random::<u128>())
-            } else {
-                config.channel.clone()
-            },
-            root: OnceLock::new(),
-            is_app,
+    /// Creates the proxy of `espalier-peer`, or that of an app which listens at this address.
+    pub(crate) fn new(
+        config: &AgentConfig,
+        app: Option<std::net::SocketAddr>,
+    ) -> reqwest::Result<Arc<Self>> {
+        let client = CdnClient::new(app.is_none().then_some(config.peer))?;
+        let secret = || format!("{:032x}", rand::random::<u128>());
+        let folder = app.map_or_else(|| config.channel.clone(), |_| secret());
+        let engine = ProxyEngine::new(ProxyConfig {
+            folder: folder.clone(),
+            app_root: app.map(|address| format!("http://{address}/{folder}/")),
+            source: config.source.as_ref().map(|uri| client.source(uri)),
             generated_at: config.generated_at.clone(),
-            source: config.source.as_ref().map(|it| client.log_in(it)),
-            origin: watch::Sender::default(),
+            access: access(config),
+            cookies: client.cookies(),
+            secret: rand::random(),
+        });
+        let shell = Shell {
+            engine,
+            started: Instant::now(),
+            timer: None,
+            last_id: 0,
+            requests: HashMap::new(),
+            downloads: HashMap::new(),
+            calls: HashMap::new(),
+            tree: None,
+            redirected: None,
+            reused: BTreeSet::new(),
+            stored_bytes: 0,
+        };
+        Ok(Arc::new_cyclic(|this| Self {
+            folder,
             client: watch::Sender::new(client),
-            key: hmac::Key::new(hmac::HMAC_SHA256, &rand::random::<[u8; 32]>()),
-            requests: watch::Sender::default(),
-            copies: copies::Copies::default(),
-            state: Mutex::default(),
+            changes: watch::Sender::default(),
+            this: Weak::clone(this),
+            runtime: Handle::current(),
+            shell: Mutex::new(shell),
         }))
     }
 
-    /// After a panic the player must still get the stream, and no field depends on another.
-    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn shell(&self) -> MutexGuard<'_, Shell> {
+        lock(&self.shell)
+    }
+
+    /// Passes an event to the engine, and executes its commands.
+    pub(crate) fn handle(&self, event: Event) {
+        let _runtime = self.runtime.enter();
+        let mut shell = self.shell();
+        let now = shell.now();
+        shell.engine.handle(event, now);
+        while let Some(command) = shell.engine.poll_command() {
+            self.execute(&mut shell, command);
+        }
+        self.set_timer(&mut shell);
+        drop(shell);
+        self.changes.send_replace(());
+    }
+
+    fn execute(&self, shell: &mut Shell, command: Command) {
+        match command {
+            Command::Answer(id, _)
+            | Command::Send(id, _)
+            | Command::End(id)
+            | Command::BreakOff(id) => {
+                drop(shell.requests.get(&id).map(|request| request.send(command)));
+            }
+            Command::Download(id, _) | Command::StopDownload(id) => {
+                drop(shell.downloads.get(&id).map(|download| download.send(command)));
+            }
+            Command::Call(id, call) => {
+                let client = self.client().with(shell.engine.credentials());
+                let task = tokio::spawn(calls::run(Weak::clone(&self.this), client, id, call));
+                shell.calls.retain(|_, task| !task.is_finished());
+                shell.calls.insert(id, AbortOnDropHandle::new(task));
+            }
+            Command::CancelCall(id) => drop(shell.calls.remove(&id)),
+            Command::Tell(event) => {
+                if let Some(Err(error)) =
+                    shell.tree.as_ref().map(|tree| tree.player.try_send(event))
+                {
+                    tracing::warn!(%error, "an event for the relay engine was dropped");
+                }
+            }
+            Command::Note(notice) => shell.note(notice),
+        }
+    }
+
+    /// A timer that is too early is left running, because its timeout does no harm.
+    fn set_timer(&self, shell: &mut Shell) {
+        let Some(due) = shell.engine.poll_timeout() else { return };
+        let Some(deadline) = shell.started.checked_add(due) else { return };
+        if shell.timer.as_ref().is_some_and(|(at, _)| shell.now() < *at && *at <= due) {
+            return;
+        }
+        let this = Weak::clone(&self.this);
+        let task = tokio::spawn(async move {
+            sleep_until(deadline).await;
+            if let Some(proxy) = this.upgrade() {
+                proxy.handle(Event::Timeout);
+            }
+        });
+        shell.timer = Some((due, AbortOnDropHandle::new(task)));
     }
 
     pub(crate) fn client(&self) -> CdnClient {
@@ -160,51 +200,110 @@ impl Proxy {
     pub(crate) fn reconnect(&self) {
         if let Ok(client) = self.client().reconnected() {
             self.client.send_replace(client);
+            self.handle(Event::NetworkChanged);
         }
+    }
+
+    /// Connects the proxy with a new agent, or with none.
+    pub(crate) fn attach(&self, tree: Option<Arc<Tree>>) {
+        let role = tree.as_ref().map(|tree| tree.identity.role);
+        self.shell().tree = tree;
+        self.handle(role.map_or(Event::AgentEnded, Event::AgentStarted));
+    }
+
+    /// Returns whether this is the agent that the proxy is connected with. One that is leaving is not.
+    pub(crate) fn is_attached(&self, tree: &Arc<Tree>) -> bool {
+        self.shell().tree.as_ref().is_some_and(|current| Arc::ptr_eq(current, tree))
     }
 
     pub(crate) fn welcomed(&self, welcome: &v1::Welcome) {
-        if self.source.is_none() {
-            self.origin.send_replace(Some(self.client().log_in(&welcome.origin_uri)));
-        }
-        for kind in [TrackKind::Variant, TrackKind::Audio, TrackKind::Video, TrackKind::Subtitles] {
-            self.state().matcher(kind).urls = Urls::ignoring(&welcome.viewer_address_parts);
+        self.handle(Event::Welcomed {
+            origin: self.client().source(&welcome.origin_uri),
+            viewer_address_parts: welcome.viewer_address_parts.clone(),
+        });
+    }
+
+    pub(crate) fn statistics(&self) -> Statistics {
+        let shell = self.shell();
+        let statistics = shell.engine.statistics(shell.now());
+        Statistics { plain_bytes: statistics.plain_bytes + shell.stored_bytes, ..statistics }
+    }
+
+    /// Lets an app's viewer consult its presence, with the engine's time.
+    pub(crate) fn presence<T>(&self, consult: impl FnOnce(&mut Presence, Duration) -> T) -> T {
+        let mut shell = self.shell();
+        let now = shell.now();
+        consult(shell.engine.presence(), now)
+    }
+
+    /// Waits until something is found in the engine.
+    async fn wait_for<T>(&self, find: impl Fn(&ProxyEngine) -> Option<T>) -> T {
+        let mut changes = self.changes.subscribe();
+        loop {
+            if let Some(found) = find(&self.shell().engine) {
+                return found;
+            }
+            // The proxy holds the sender.
+            drop(changes.changed().await);
         }
     }
 
-    /// Does some work, and begins it again whenever the network changes.
-    async fn persist<F: Future>(&self, work: impl Fn(CdnClient) -> F) -> F::Output {
-        let mut clients = self.client.subscribe();
-        loop {
-            let client = clients.borrow_and_update().clone();
-            tokio::select! {
-                done = Box::pin(work(client)) => return done,
-                Ok(()) = clients.changed() => {}
-            }
-        }
+    /// Waits until something is found among the relay engine's publications.
+    pub(crate) async fn published<T>(&self, find: impl Fn(&Store) -> Option<T>) -> T {
+        self.wait_for(|engine| find(engine.store()?)).await
+    }
+
+    /// Waits for all chunks of an object. Returns `None` if the relay engine gives it up.
+    pub(crate) async fn chunks(&self, key: ObjectKey) -> Option<Vec<Bytes>> {
+        let settled = |store: &Store| match store.chunks(key) {
+            Poll::Ready(chunks) => Some(chunks),
+            Poll::Pending => None,
+        };
+        self.published(settled).await
     }
 }
 
-impl State {
-    fn matcher(&mut self, kind: TrackKind) -> &mut Matcher {
-        self.matchers.entry(kind).or_default()
+impl Shell {
+    pub(crate) fn engine(&self) -> &ProxyEngine {
+        &self.engine
     }
 
-    /// Returns whether the CDN gives this viewer bytes of its own, as with forensic watermarks.
-    pub(crate) fn is_marked(&self) -> bool {
-        self.matchers.values().any(|it| it.is_marked)
+    fn now(&self) -> Duration {
+        self.started.elapsed()
     }
 
-    /// Returns how far the player is behind live, if there is one.
-    pub(crate) fn latency(&self) -> Option<Duration> {
-        self.demand.played(Instant::now()).map(|(_, it)| it.latency).max()
+    fn next_id(&mut self) -> u64 {
+        self.last_id += 1;
+        self.last_id
     }
 
-    /// Returns the label of the variant that is played, and its declared bandwidth in bit/s.
-    pub(crate) fn variant(&self) -> Option<(String, u64)> {
-        let variants =
-            self.demand.playheads.iter().filter(|it| it.1.last.kind == TrackKind::Variant);
-        let (name, playhead) = variants.max_by_key(|it| it.1.requested_at)?;
-        Some((self.catalogue.label(name), playhead.last.bandwidth_bps))
+    fn note(&mut self, notice: Notice) {
+        match (notice, &self.tree) {
+            (Notice::Completed(object), Some(tree)) => tree.completed.record_signed(object),
+            (Notice::Bypassed(object), Some(tree)) => tree.completed.record(object),
+            (Notice::Played, Some(tree)) => {
+                tree.identity.milestones.playable.get_or_init(|| tree.identity.started.elapsed());
+            }
+            (Notice::Completed(_) | Notice::Bypassed(_) | Notice::Played, None) => {}
+            (Notice::RequestFailed(path, failure), _) => {
+                tracing::debug!(path, reason = %failure, "a player's request failed");
+            }
+            (Notice::FellBack, _) => {
+                tracing::info!("the origin's playlists cannot be loaded; using the tree's");
+            }
+            (Notice::Referred(server), _) => {
+                let reason = format!(
+                    "the player was sent to {server}, which refuses requests without its credentials"
+                );
+                tracing::warn!("{reason}; see --send-credentials-to");
+                self.redirected = Some(format!("{reason}; see `send_credentials_to`"));
+            }
+            (Notice::LeftToCdn(failure), _) => {
+                self.redirected = Some(format!("the player was sent to the CDN: {failure}"));
+            }
+            (Notice::CdnFails(error), _) => {
+                tracing::warn!(%error, "cannot fetch media from the CDN; check --source");
+            }
+        }
     }
 }

@@ -15,8 +15,8 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 
+use crate::completed_objects::unix_ms;
 use crate::port::Route;
-use crate::store::unix_ms;
 use crate::{endpoint, error_chain, nat};
 
 use super::{LEFT, Outcome, Session, SessionEnd, SessionEvent, SessionRequest};

@@ -1,7 +1,5 @@
 //! Plays the kinds of streams that broadcasters send: with ads, tokens, several CDNs and long windows.
 
-use espalier_peer_core::{FetchId, FetchRequest};
-
 use super::*;
 
 /// Returns a playlist that begins with segment 0. `|` stands for a discontinuity.
@@ -129,12 +127,10 @@ async fn at_two_cdns() -> Scene {
 #[tokio::test]
 async fn a_steered_player_stays_in_the_tree_and_takes_the_engines_downloads_along() {
     let scene = at_two_cdns().await;
-    let object = ObjectKey::segment(TrackIndex(0), 0, 7);
-    let uri = format!("{}/7.ts", scene.origin);
-    let request = FetchRequest { id: FetchId(1), object, uri, range: None };
-    assert_eq!(scene.proxy.own_url(&request).await, Some(request.uri.clone()));
+    let mut download = scene.download(7, "7.ts");
+    assert_eq!(url_of(&mut download).await, Some(format!("{}/7.ts", scene.origin)));
     // A download from a slow CDN ends with this.
-    let mut has_changed = Box::pin(scene.proxy.changed_cdn(object));
+    let mut has_changed = Box::pin(download.stopped());
     scene.get("v0/0-5.ts").await;
     assert!(futures::poll!(&mut has_changed).is_pending());
 
@@ -142,7 +138,8 @@ async fn a_steered_player_stays_in_the_tree_and_takes_the_engines_downloads_alon
         scene.get(&format!("v0.1/{file}")).await;
     }
     tokio::time::timeout(DEADLINE, has_changed).await.unwrap();
-    assert_eq!(scene.proxy.own_url(&request).await, Some(format!("{}/7.ts", scene.elsewhere)));
+    let url = url_of(&mut scene.download(7, "7.ts")).await;
+    assert_eq!(url, Some(format!("{}/7.ts", scene.elsewhere)));
     // One segment proves the second CDN, and two samples confirm the next.
     assert_eq!(["/6.ts", "/7.ts"].map(|file| scene.hits(file)), [1, 2]);
 }
@@ -194,7 +191,7 @@ async fn a_segment_of_a_uhd_stream_comes_from_the_tree() {
         uri: format!("{}/2.ts", scene.origin),
         length: signed.length,
         chunk_hashes: signed.chunk_hashes,
-        ..(*scene.store.borrow().newest().unwrap()).clone()
+        ..scene.newest()
     };
     scene.publish(Publication::Listed(Statement::Object(object.clone()).into()));
     for (chunk, index) in body.chunks(object.key.kind.chunk_size()).zip(0..) {

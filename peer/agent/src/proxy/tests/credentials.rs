@@ -70,7 +70,7 @@ async fn the_engines_downloads_keep_a_password_at_its_origin() {
     scene.list(window(4..8, "N.ts")).await;
     scene.deliver(&window(4..8, "N.ts"));
     let seen = detour(&scene, "/7.ts", "7.ts".to_owned());
-    let newest = scene.store.borrow().newest().unwrap();
+    let newest = scene.newest();
     assert_eq!(scene.proxy.download(&newest).await.unwrap(), b"7.ts");
     let has_password = |hop: &String| hop.contains("Basic YW5uOnNlY3JldA==");
     let seen: Vec<_> = seen.lock().unwrap().iter().map(has_password).collect();

@@ -30,7 +30,6 @@ async fn a_request_waits_for_a_new_segment_that_is_still_being_uploaded() {
             if is_there { file(request) } else { refusal.into_response() }
         });
         assert_eq!(scene.get(&format!("v0/0-{newest}.m4s")).await, format!("{newest}.m4s"));
-        assert!(scene.proxy.state().uploads.delay(Instant::now()) > Duration::ZERO);
 
         // An old segment has expired.
         let oldest = format!("{}.m4s", numbers[0]);
@@ -44,15 +43,16 @@ async fn a_request_waits_for_a_new_segment_that_is_still_being_uploaded() {
 async fn segments_are_listed_later_once_they_have_been_late() {
     let scene = Scene::new().await;
     scene.put("/master.m3u8", MPD.replace("duration=\"60\"", "duration=\"2\""));
-    let start = Instant::now();
-    {
-        let uploads = &mut scene.proxy.state().uploads;
-        (0..40).for_each(|step| uploads.missing(start + uploads::RETRY * step));
-        uploads.arrived(start + uploads::RETRY * 40);
-    }
+    let late = listed(&scene).await.pop().unwrap();
+    let requests = AtomicU32::new(0);
+    scene.rule(&format!("/{late}.m4s"), move |request| {
+        let is_there = requests.fetch_add(1, Ordering::Relaxed) == 6;
+        if is_there { file(request) } else { StatusCode::NOT_FOUND.into_response() }
+    });
+    scene.get(&format!("v0/0-{late}.m4s")).await;
     let newest = listed(&scene).await.pop().unwrap();
-    let age_ms = crate::store::unix_ms() - newest * 2_000;
-    assert!(age_ms >= 20_000, "{age_ms}");
+    let age_ms = crate::completed_objects::unix_ms() - newest * 2_000;
+    assert!(age_ms >= 3_000, "{age_ms}");
 }
 
 #[tokio::test]

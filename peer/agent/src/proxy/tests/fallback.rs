@@ -65,7 +65,7 @@ async fn playlists_that_need_origin_headers_come_from_the_tree() {
         refused.iter().for_each(|path| scene.put(path, StatusCode::FORBIDDEN));
         relay(&scene, &programme(2..8));
         plays_the_programme(&scene).await;
-        assert_eq!(scene.proxy.state().plain_bytes, 0);
+        assert_eq!(scene.proxy.statistics().plain_bytes, 0);
     }
 }
 
@@ -105,9 +105,9 @@ async fn a_viewer_returns_to_its_own_playlist() {
     relay(&scene, &programme(4..8));
     assert!(scene.get("v0/index.m3u8").await.ends_with("0-7.m4s\n"));
     // The next try is due.
-    scene.proxy.state().fallback.doubt("v0", Instant::now());
+    scene.skip(Duration::from_secs(10));
     assert!(scene.list(programme(4..9)).await.ends_with("0-8.m4s\n"));
-    assert!(!scene.proxy.state().fallback.is_active("v0"));
+    assert!(scene.list(programme(4..10)).await.ends_with("0-9.m4s\n"), "it stays there");
 }
 
 #[tokio::test]
@@ -115,8 +115,6 @@ async fn the_engine_is_asked_for_the_track_whose_playlist_is_awaited() {
     let mut scene = viewer(None).await;
     scene.put("/live.m3u8", StatusCode::SERVICE_UNAVAILABLE);
     scene.deliver(&window(0..0, ""));
-    let tree = scene.proxy.state().tree.clone().unwrap();
-    tokio::spawn(Arc::clone(&scene.proxy).follow(tree));
     let answer = tokio::spawn(scene.request("v0/index.m3u8").send());
     loop {
         let event = tokio::time::timeout(DEADLINE, scene.events.recv()).await.unwrap();

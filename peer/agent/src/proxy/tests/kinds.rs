@@ -12,16 +12,13 @@ fn miscounted(numbers: std::ops::Range<u64>, first: u64) -> String {
 fn last(text: &str) -> String {
     let playlist = hls::parse_media_playlist(text.as_bytes(), "http://p/", &BTreeMap::new());
     let segment = playlist.unwrap().segments.pop().unwrap();
-    let file = urls::file_name(&segment.uri);
+    let file = file_name(&segment.uri);
     format!("{} {} {file}", segment.sequence, segment.discontinuity_sequence)
 }
 
 /// Requests a segment, and publishes a playlist's objects only once the proxy has the request.
 async fn get_before_it_is_signed(scene: &Scene, path: &str, signed: &str) {
-    let mut requests = scene.proxy.requests.subscribe();
-    let answer = tokio::spawn(scene.request(path).send());
-    // On this runtime's only thread, the proxy goes on until it waits for the tree or the CDN.
-    requests.changed().await.unwrap();
+    let answer = scene.begin(path).await;
     scene.deliver(signed);
     answer.await.unwrap().unwrap().error_for_status().unwrap().bytes().await.unwrap();
 }
@@ -82,9 +79,10 @@ async fn late_descriptors_are_awaited_if_the_viewers_playlist_was_as_late() {
         scene.get("v0/0-7.ts").await;
         scene.publish(Publication::Bypass { track: "v0".parse().unwrap(), active: true });
         // A cache has kept the playlist for five segments, or has only just had another one.
-        let age = if has_paused { Duration::from_secs(10) } else { Duration::ZERO };
-        let grown_at = Some(Instant::now() - age);
-        scene.proxy.state().catalogue.renditions.get_mut("v0").unwrap().listing.grown_at = grown_at;
+        for _ in 0..if has_paused { 5 } else { 0 } {
+            scene.skip(Duration::from_secs(2));
+            scene.list(window(4..8, "N.ts")).await;
+        }
         scene.list(window(4..13, "N.ts")).await;
         get_before_it_is_signed(&scene, "v0/0-8.ts", &window(8..13, "N.ts")).await;
         assert_eq!(scene.hits(".ts"), hits);

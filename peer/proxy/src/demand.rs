@@ -1,0 +1,170 @@
+//! Infers from requests which playlists are played, how far behind live, and with how much buffer.
+//!
+//! A request that continues one playlist's position in another is a switch, and takes effect at once. Any
+//! other start may be a second player, or one that looks into every rendition as ffmpeg does. The next
+//! requests then show which playlists are in use.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use espalier_media::{ObjectKey, ObjectKind, TrackKind};
+
+/// A player with less media than this may not have begun to play, so it waits for nothing. ExoPlayer needs so much.
+pub(crate) const STARTING_BUFFER: Duration = Duration::from_millis(2_500);
+/// A player that is further behind live than this time and so many target durations has been rewound.
+const NEAR_LIVE: (Duration, u32) = (Duration::from_secs(45), 5);
+/// So has one for which more bits would have to stay in memory.
+const MEMORY_BITS: u64 = 8 << 27;
+/// A playlist has no player after so many target durations without a request. Blocking reloads take three.
+const SILENCE: u32 = 4;
+/// Players start at least so many target durations behind live (RFC 8216, section 6.3.3).
+const HOLD_BACK: u32 = 3;
+
+/// A request for a segment or a part.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Position {
+    pub(crate) kind: TrackKind,
+    pub(crate) key: ObjectKey,
+    pub(crate) duration: Duration,
+    /// How far its start is behind live.
+    pub(crate) behind: Duration,
+    pub(crate) target: Duration,
+    pub(crate) bandwidth_bps: u64,
+    /// Whether it counts as far behind live, whatever the distance.
+    pub(crate) is_shifted: bool,
+}
+
+impl Position {
+    pub(crate) fn is_near_live(&self, later: Duration) -> bool {
+        let memory = Duration::from_secs(MEMORY_BITS / self.bandwidth_bps.max(1));
+        !self.is_shifted
+            && self.behind + later <= NEAR_LIVE.0.min(memory).max(self.target * NEAR_LIVE.1)
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Playhead {
+    pub(crate) last: Position,
+    pub(crate) requested_at: Duration,
+    /// When the player will have played everything before its last request.
+    pub(crate) needed_at: Duration,
+    /// The longest distance from live since the last jump.
+    pub(crate) latency: Duration,
+    /// When the player began here, or last jumped.
+    began_at: Duration,
+    /// When the playlist counts as left, unless it is continued.
+    left_at: Option<Duration>,
+}
+
+impl Playhead {
+    /// Returns whether the player may still be filling its buffer before it plays.
+    pub(crate) fn is_starting(&self, now: Duration) -> bool {
+        now < self.began_at + STARTING_BUFFER && self.needed_at < now + STARTING_BUFFER
+    }
+
+    fn is_left(&self, now: Duration) -> bool {
+        self.left_at.is_some_and(|at| now >= at)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Demand {
+    pub(crate) playheads: BTreeMap<String, Playhead>,
+    /// Until when each playlist has a player, and whether it was requested more than once.
+    active: BTreeMap<String, (Duration, bool)>,
+    /// A request far behind each live playhead. It is a jump if the next one follows at once.
+    jumps: BTreeMap<String, Playhead>,
+}
+
+impl Demand {
+    pub(crate) fn reloaded(&mut self, name: &str, target: Duration, now: Duration) {
+        self.active.retain(|_, (until, _)| now < *until);
+        self.playheads.retain(|name, _| self.active.contains_key(name));
+        let is_repeated = self.active.contains_key(name);
+        self.active.insert(name.to_owned(), (now + target * SILENCE, is_repeated));
+    }
+
+    /// Returns whether a rewound player stays so. A growing buffer alone must not bring it back to live.
+    pub(crate) fn stays_shifted(&self, behind: Duration, has_ended: bool, now: Duration) -> bool {
+        self.played(now).any(|(_, it)| {
+            !it.last.is_near_live(Duration::ZERO)
+                && (has_ended || behind > it.last.target * NEAR_LIVE.1)
+        })
+    }
+
+    /// Records a request for media. Returns when the player needs them.
+    pub(crate) fn requested(&mut self, name: &str, position: Position, now: Duration) -> Duration {
+        self.reloaded(name, position.target, now);
+        let goes_on = |it: &Playhead| position.key.sequence.wrapping_sub(it.last.key.sequence) <= 1;
+        let jump = self.jumps.remove(name).filter(|it| now < it.requested_at + position.target / 2);
+        let known = jump.filter(goes_on).or(self.playheads.get(name).copied());
+        let continued = known.filter(goes_on);
+        // The playlist stays wanted while another player requests its live media.
+        let is_live = |it: Playhead| {
+            it.last.is_near_live(Duration::ZERO) && now < it.requested_at + position.target * 3 / 2
+        };
+        if let Some(live) =
+            known.filter(|it| is_live(*it) && !position.is_near_live(Duration::ZERO))
+        {
+            let (requested_at, needed_at, began_at) = (now, now, now);
+            let jump = Playhead { last: position, requested_at, needed_at, began_at, ..live };
+            self.jumps.insert(name.to_owned(), jump);
+            return now;
+        }
+        let mut before = continued;
+        let mut is_glance =
+            continued.is_some_and(|it| it.is_left(now) && now < it.began_at + position.target / 2);
+        if continued.is_none() && known.is_none_or(|it| it.is_left(now)) {
+            let others = self
+                .playheads
+                .values_mut()
+                .filter(|it| it.last.kind == position.kind && !it.is_left(now));
+            for other in others {
+                let is_switch = now >= other.began_at + position.target
+                    && position.behind
+                        <= other.last.behind + (now - other.requested_at) + position.duration / 2;
+                other.left_at = Some(if is_switch { now } else { now + position.target * 2 });
+                before = before.or(is_switch.then_some(*other));
+                is_glance = before.is_none();
+            }
+        }
+        let needed_at = match before {
+            Some(it) if it.last.key == position.key => it.needed_at,
+            Some(it) => it.needed_at + it.last.duration,
+            None if position.key.kind == ObjectKind::Part => now,
+            None => now + (position.target * HOLD_BACK).saturating_sub(position.behind),
+        };
+        // The media that have just arrived are still in the buffer, however late they were.
+        let needed_at = needed_at.max(now + before.map_or(Duration::ZERO, |it| it.last.duration));
+        let latency = before.map_or(position.behind, |it| it.latency.max(position.behind));
+        let playhead = Playhead {
+            last: position,
+            requested_at: now,
+            needed_at,
+            latency,
+            began_at: before.map_or(now, |it| it.began_at),
+            left_at: is_glance.then_some(now),
+        };
+        self.playheads.insert(name.to_owned(), playhead);
+        needed_at
+    }
+
+    /// Returns the playlists whose media are being played.
+    pub(crate) fn played(&self, now: Duration) -> impl Iterator<Item = (&String, &Playhead)> {
+        let is_active = move |name| self.active.get(name).is_some_and(|it| now < it.0);
+        self.playheads.iter().filter(move |(name, it)| !it.is_left(now) && is_active(*name))
+    }
+
+    /// Returns the playlists whose live media are of use, or `None` if there is no player. Until it
+    /// requests media, these are the ones that it reloads.
+    pub(crate) fn wanted(&self, now: Duration) -> Option<Vec<&String>> {
+        if self.played(now).next().is_some() {
+            let near =
+                self.played(now).filter(|(_, it)| it.last.is_near_live(now - it.requested_at));
+            return Some(near.map(|it| it.0).collect());
+        }
+        let reloaded =
+            self.active.iter().filter(|(_, (until, is_repeated))| *is_repeated && now < *until);
+        Some(reloaded.map(|it| it.0).collect::<Vec<_>>()).filter(|it| !it.is_empty())
+    }
+}

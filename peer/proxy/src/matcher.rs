@@ -1,0 +1,351 @@
+//! Decides whether a player's request means a signed object: by its URL, its date and evidence from its
+//! bytes, never by a sequence number. Browsers have the same rules, and both run
+//! `proto/vectors/matcher.json`.
+//!
+//! A request with the signer's URL and no credentials means that object. Any other viewer must first get
+//! the signed bytes from its own CDN, which also shows how its URLs differ. That evidence holds until
+//! the next discontinuity, so ads are never sampled.
+//!
+//! Each kind of track needs its own matcher: equal audio says nothing about the video.
+
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use espalier_media::{ByteRange, Descriptor, ObjectKey, ObjectKind};
+
+use crate::urls::{Difference, Field, Urls, by_analogy};
+
+/// How many equal segments a viewer with credentials needs. A/B watermarks agree in every second one.
+const PROOFS: u32 = 6;
+/// How many responses are kept until their objects are signed, and how many bytes beside the newest.
+const MAX_EVIDENCE: (usize, usize) = (8, 24 << 20);
+/// Dates within the first of these times are equal. Up to the second they may have drifted.
+const DATES_MS: (u64, u64) = (1_000, 10_000);
+/// How many of the newest objects show how a track's names change.
+const EXAMPLES: usize = 4;
+/// A player follows the live edge if it has had one of so many newest segments.
+const FOLLOWED: u64 = 3;
+
+/// The segments or the parts of a track, in order.
+type Objects = [Arc<Descriptor>];
+
+#[derive(Debug, Clone)]
+pub(crate) struct Requested {
+    pub(crate) url: String,
+    pub(crate) range: Option<ByteRange>,
+    /// Whether cookies or headers tell the CDN who the viewer is.
+    pub(crate) has_credentials: bool,
+    pub(crate) date_ms: Option<i64>,
+    pub(crate) discontinuity: u64,
+}
+
+/// A whole response from the viewer's CDN.
+#[derive(Debug)]
+pub(crate) struct Evidence {
+    pub(crate) request: Requested,
+    pub(crate) is_redirected: bool,
+    pub(crate) body: Bytes,
+}
+
+#[derive(Debug)]
+pub(crate) enum Verdict {
+    Serve(Arc<Descriptor>),
+    /// Serve the object if a sample from the viewer's URL agrees.
+    Sample(Arc<Descriptor>),
+    /// The request is for an object that follows this one.
+    Wait(Arc<Descriptor>),
+    /// It is for one that is older than the known ones.
+    Past,
+    /// It goes to the CDN, even if an object has its name.
+    Cdn(Option<ObjectKey>),
+}
+
+/// The latest request that had the bytes of an object.
+#[derive(Debug)]
+struct Pair {
+    request: Requested,
+    object: Arc<Descriptor>,
+    /// The viewer's value in each field that differs, or `None` if it may be anything.
+    fields: BTreeMap<Field, Option<String>>,
+    is_redirected: bool,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Matcher {
+    pub(crate) urls: Urls,
+    /// Whether the viewer gets bytes of its own under the channel's names.
+    is_marked: bool,
+    /// Set if the CDN ignores `Range`, so that no samples can be taken.
+    pub(crate) lacks_ranges: bool,
+    pair: Option<Pair>,
+    proofs: u32,
+    was_proven: bool,
+    evidence: Vec<Evidence>,
+    /// The newest object that the player has requested.
+    last: Option<ObjectKey>,
+}
+
+impl Matcher {
+    pub(crate) fn is_marked(&self) -> bool {
+        self.is_marked
+    }
+
+    pub(crate) fn decide(&mut self, request: &Requested, track: &Objects) -> Verdict {
+        let objects = current(track);
+        if self.is_marked {
+            return Verdict::Cdn(None);
+        }
+        let Some(object) = self.find(request, objects, false) else {
+            return self.place(request, objects);
+        };
+        let key = object.key;
+        let is_past = self
+            .last
+            .is_some_and(|it| it.track == key.track && it.sequence != key.sequence && it > key);
+        if !is_past {
+            self.last = Some(key);
+        }
+        let is_exact = self.urls.differences(&request.url, &object.uri).is_empty();
+        let is_plain = is_exact && !request.has_credentials;
+        let can_sample =
+            !self.lacks_ranges && !self.pair.as_ref().is_some_and(|it| it.is_redirected);
+        // Two more requests for each part would cost more than they save.
+        let needs_no_sample = is_exact && (is_plain || !can_sample || key.track.is_parts());
+        if object.is_unread || !(is_plain || self.is_proven(request, &object)) {
+            Verdict::Cdn(Some(key))
+        } else if needs_no_sample && is_certain(request, &object, objects, is_past) {
+            Verdict::Serve(object)
+        } else if can_sample {
+            Verdict::Sample(object)
+        } else {
+            Verdict::Cdn(Some(key))
+        }
+    }
+
+    /// Keeps a response for [`Self::weigh`].
+    pub(crate) fn observe(&mut self, evidence: Evidence) {
+        while self.evidence.len() >= MAX_EVIDENCE.0
+            || self.evidence.iter().map(|it| it.body.len()).sum::<usize>() > MAX_EVIDENCE.1
+        {
+            self.evidence.remove(0);
+        }
+        self.evidence.push(evidence);
+    }
+
+    /// Compares the responses with what is signed by now. `equal` selects the objects that have a body's
+    /// bytes. Returns whether there was one.
+    pub(crate) fn weigh(
+        &mut self,
+        track: &Objects,
+        equal: impl Fn(&Bytes, &Objects) -> Vec<Arc<Descriptor>>,
+    ) -> bool {
+        let (objects, mut has_proved) = (current(track), false);
+        for evidence in std::mem::take(&mut self.evidence) {
+            match &equal(&evidence.body, objects)[..] {
+                [object] => {
+                    self.prove(evidence, Arc::clone(object));
+                    has_proved = true;
+                }
+                [] if !self.contradicts(&evidence.request, objects) => self.evidence.push(evidence),
+                // Silence has the same bytes in many segments, which proves nothing.
+                _ => {}
+            }
+        }
+        has_proved
+    }
+
+    /// Records whether a sample agreed with its object.
+    pub(crate) fn sampled(&mut self, request: Requested, object: Arc<Descriptor>, is_equal: bool) {
+        self.pair = self.pair.take().filter(|_| is_equal).map(|it| Pair { request, object, ..it });
+    }
+
+    /// Returns the URL at which the player would request an object, if the evidence shows it.
+    pub(crate) fn own_url(&self, uri: &str) -> Option<String> {
+        let pair = self.pair.as_ref().filter(|it| !it.is_redirected)?;
+        by_analogy(uri, &pair.object.uri, &pair.request.url)
+    }
+
+    /// Returns the last URL that had signed bytes without a redirect.
+    pub(crate) fn proven_url(&self) -> Option<&str> {
+        self.pair.as_ref().filter(|it| !it.is_redirected).map(|it| it.request.url.as_str())
+    }
+
+    /// Returns the pair, unless a discontinuity or a change of rendition lies in between.
+    fn pair_for(&self, request: &Requested, object: &Descriptor) -> Option<&Pair> {
+        let run = |it: &Descriptor| (it.key.track, it.key.epoch, it.discontinuity_sequence);
+        let pair = self.pair.as_ref().filter(|it| run(&it.object) == run(object));
+        pair.filter(|it| it.request.discontinuity == request.discontinuity)
+    }
+
+    /// Returns the differences between the two URLs that the evidence does not explain.
+    fn unexplained(&self, request: &Requested, object: &Descriptor) -> Vec<Difference> {
+        let mut all = self.urls.differences(&request.url, &object.uri);
+        if let Some(Pair { fields, .. }) = self.pair_for(request, object) {
+            let is_other =
+                |value: &Option<String>, own| value.as_ref().is_some_and(|it| *it != own);
+            all.retain(|it| {
+                fields.get(&it.field).is_none_or(|value| is_other(value, it.own.clone()))
+            });
+        }
+        all
+    }
+
+    /// Returns the object with the request's name. Only the date can choose among several.
+    fn find(
+        &self,
+        request: &Requested,
+        objects: &Objects,
+        ignores_query: bool,
+    ) -> Option<Arc<Descriptor>> {
+        let is_ignored = |it: &Difference| ignores_query && matches!(it.field, Field::Parameter(_));
+        let ranged = objects.iter().filter(|it| it.byte_range == request.range);
+        let named: Vec<_> =
+            ranged.filter(|it| self.unexplained(request, it).iter().all(is_ignored)).collect();
+        let is_unique = named.len() == 1;
+        named.into_iter().find(|it| is_unique || is_same_date(request, it)).cloned()
+    }
+
+    /// Places a request without an object before or after the newest one.
+    fn place(&self, request: &Requested, objects: &Objects) -> Verdict {
+        let Some(newest) = objects.last() else { return Verdict::Cdn(None) };
+        let order = self.order(request, newest, &self.changes(newest, objects));
+        let is_plain =
+            !request.has_credentials && self.pair.as_ref().is_none_or(|it| it.fields.is_empty());
+        if order.is_lt() {
+            Verdict::Past
+        } else if order.is_gt()
+            && !newest.is_unread
+            && (is_plain || self.is_proven(request, newest))
+        {
+            Verdict::Wait(Arc::clone(newest))
+        } else {
+            Verdict::Cdn(None)
+        }
+    }
+
+    /// Compares a request with the newest object. `Equal` means that nothing shows their order.
+    fn order(&self, request: &Requested, newest: &Descriptor, changes: &[Difference]) -> Ordering {
+        // Timestamps, hashes and signatures are new in each name, and say nothing about the order.
+        let is_erratic = |field: &Field| {
+            changes
+                .iter()
+                .any(|change| change.field.belongs_with(field) && change.order().is_none())
+        };
+        let (erratic, rest): (Vec<_>, Vec<_>) = self
+            .unexplained(request, newest)
+            .into_iter()
+            .partition(|difference| is_erratic(&difference.field));
+        let [own, other] =
+            [request.range, newest.byte_range].map(|range| range.map_or(0, |range| range.offset));
+        let numbers: Option<Vec<_>> = rest.iter().map(Difference::order).collect();
+        let by_name = numbers.map(|orders| orders.first().copied().unwrap_or(own.cmp(&other)));
+        if let Some(order) = by_name.filter(|order| order.is_ne()) {
+            return order;
+        }
+        // Names without numbers are ordered by their dates, or else players request them in turn.
+        let is_beside =
+            rest.iter().all(|difference| matches!(difference.field, Field::Word { .. }));
+        let has_no_counter = changes.iter().all(|change| is_erratic(&change.field));
+        match later(request, newest) {
+            Some(ms) if is_beside && !is_same_date(request, newest) => ms.cmp(&0),
+            None if has_no_counter && rest.is_empty() && !erratic.is_empty() => Ordering::Greater,
+            Some(_) | None => Ordering::Equal,
+        }
+    }
+
+    /// Returns how the newest names differ from each other. There is nothing to learn from them unless
+    /// the player follows them.
+    fn changes(&self, newest: &Descriptor, objects: &Objects) -> Vec<Difference> {
+        let had = [self.last, self.pair.as_ref().map(|pair| pair.object.key)];
+        let is_followed = had.iter().flatten().any(|key| {
+            (key.track, key.epoch) == (newest.key.track, newest.key.epoch)
+                && newest.key.sequence.saturating_sub(key.sequence) < FOLLOWED
+        });
+        if !is_followed {
+            return Vec::new();
+        }
+        let examples = objects.iter().rev().take(EXAMPLES);
+        examples
+            .filter(|example| example.discontinuity_sequence == newest.discontinuity_sequence)
+            .flat_map(|example| self.urls.differences(&example.uri, &newest.uri))
+            .collect()
+    }
+
+    fn is_proven(&self, request: &Requested, object: &Descriptor) -> bool {
+        self.pair_for(request, object).is_some_and(|pair| {
+            let has_own_urls = pair.fields.keys().any(|it| *it != Field::Host);
+            self.proofs >= PROOFS || !(has_own_urls || request.has_credentials)
+        })
+    }
+
+    fn prove(
+        &mut self,
+        Evidence { request, is_redirected, .. }: Evidence,
+        object: Arc<Descriptor>,
+    ) {
+        let before = self.pair_for(&request, &object);
+        let mut fields = before.map(|it| it.fields.clone()).unwrap_or_default();
+        for Difference { field, own, .. } in self.urls.differences(&request.url, &object.uri) {
+            let is_fixed = match field {
+                Field::Host => true,
+                Field::Parameter(_) => false,
+                Field::Folder(_) | Field::Word { .. } => {
+                    fields.get(&field).is_none_or(|it| it.as_ref() == Some(&own))
+                }
+            };
+            fields.insert(field, is_fixed.then_some(own));
+        }
+        if self.pair.as_ref().is_none_or(|it| it.object.key.sequence != object.key.sequence) {
+            self.proofs += 1;
+        }
+        self.was_proven |= self.proofs >= PROOFS;
+        self.pair = Some(Pair { request, object, fields, is_redirected });
+    }
+
+    /// Handles a response that equals no object. Returns whether its object is signed.
+    fn contradicts(&mut self, request: &Requested, objects: &Objects) -> bool {
+        let found = self.find(request, objects, true);
+        let Some(object) = found.filter(|it| is_certain(request, it, objects, false)) else {
+            return false;
+        };
+        if object.length > 0 {
+            let differences = self.urls.differences(&request.url, &object.uri);
+            let is_known =
+                request.has_credentials || differences.iter().any(|it| it.field != Field::Host);
+            self.is_marked |= is_known && !self.was_proven;
+            (self.pair, self.proofs) = (None, 0);
+        }
+        true
+    }
+}
+
+/// Returns the objects of a track's current epoch.
+fn current(track: &Objects) -> &Objects {
+    track.chunk_by(|one, next| one.key.epoch == next.key.epoch).next_back().unwrap_or_default()
+}
+
+/// Returns how much later the request is than a segment, in ms.
+fn later(request: &Requested, object: &Descriptor) -> Option<i64> {
+    let date = object.program_date_time_ms.filter(|_| object.key.kind == ObjectKind::Segment);
+    Some(request.date_ms?.saturating_sub(date?))
+}
+
+fn is_same_date(request: &Requested, object: &Descriptor) -> bool {
+    let most = DATES_MS.0.min(crate::whole_ms(object.duration) / 2);
+    later(request, object).is_some_and(|it| it.unsigned_abs() <= most)
+}
+
+/// Returns whether the name cannot mean a newer file. Packagers use names again, in a cycle or after a
+/// restart. The player then requests the name of the oldest object, or one that it has passed.
+fn is_certain(request: &Requested, object: &Descriptor, objects: &Objects, is_past: bool) -> bool {
+    let is_oldest = objects.first().is_some_and(|it| it.key.sequence == object.key.sequence);
+    let is_far = later(request, object).is_some_and(|it| it.unsigned_abs() > DATES_MS.1);
+    let mut names = BTreeSet::new();
+    is_same_date(request, object)
+        || !(is_past || is_oldest || is_far)
+            && objects.iter().all(|it| {
+                names.insert((&it.uri, it.byte_range.map(|range| (range.offset, range.length))))
+            })
+}

@@ -1,0 +1,102 @@
+//! Keeps the relay engine informed of whether there is a player, and of its tracks. Without one, the peer
+//! relays the last ones.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use espalier_media::MasterHeader;
+use espalier_peer_core::{Event, TrackName};
+
+use crate::state::State;
+
+/// How often demand is reviewed without a request.
+const TICK: Duration = Duration::from_millis(500);
+/// How long a player may take to begin with all of its tracks.
+pub(crate) const STARTING: Duration = Duration::from_secs(3);
+
+#[derive(Debug)]
+pub(crate) struct Reception {
+    /// When the next review is due, unless there is a request or the first master header before.
+    due_at: Duration,
+    requests: u64,
+    had_master: bool,
+    /// Whether a player is likely to come. Without one, the relay engine downloads the newest segment,
+    /// which would delay the first frame.
+    expects_player: bool,
+    /// What the relay engine was told last.
+    has_player: bool,
+    tracks: Option<BTreeSet<String>>,
+    /// When a player first wanted a track.
+    began_at: Option<Duration>,
+}
+
+impl Reception {
+    pub(crate) fn new(state: &State) -> Self {
+        Self {
+            due_at: state.now,
+            requests: state.player.requests,
+            had_master: false,
+            expects_player: state.config.source.is_some(),
+            has_player: false,
+            tracks: None,
+            began_at: None,
+        }
+    }
+
+    pub(crate) fn review(&mut self, state: &mut State) {
+        let Some(store) = &state.store else { return };
+        let master = store.master.clone();
+        let is_starting = state.now < store.started_at + STARTING;
+        let has_request = self.requests != state.player.requests;
+        if !has_request && self.had_master == master.is_some() && !state.is_due(self.due_at) {
+            return;
+        }
+        self.requests = state.player.requests;
+        self.had_master = master.is_some();
+        self.due_at = state.now + TICK;
+        state.is_due(self.due_at);
+
+        self.expects_player |= has_request;
+        let is_expected = self.expects_player && is_starting;
+        let is_present = state.config.is_app() || is_expected || state.latency().is_some();
+        if std::mem::replace(&mut self.has_player, is_present) != is_present {
+            state.tell(Event::Player { is_present });
+        }
+        if let Some((tracks, master)) = wanted_tracks(state).zip(master) {
+            self.want(tracks, &master, state);
+        }
+    }
+
+    fn want(&mut self, mut tracks: BTreeSet<String>, master: &MasterHeader, state: &mut State) {
+        // A player starts its tracks one after the other.
+        if !state.config.is_app()
+            && !tracks.is_empty()
+            && state.now < *self.began_at.get_or_insert(state.now) + STARTING
+        {
+            let kinds: Vec<_> =
+                tracks.iter().filter_map(|name| Some(master.track_named(name)?.kind)).collect();
+            let others = master.default_tracks().into_iter();
+            let missing = others.filter(|track| !kinds.contains(&track.kind));
+            tracks.extend(missing.map(|track| track.name.clone()));
+        }
+        if self.tracks.as_ref() != Some(&tracks) {
+            let none = tracks.is_empty().then(TrackName::none);
+            let names = tracks.iter().filter_map(|name| name.parse().ok());
+            state.tell(Event::TracksWanted { tracks: names.chain(none).collect() });
+            self.tracks = Some(tracks);
+        }
+    }
+}
+
+/// Returns the names of the tracks that are of use to players, or `None` if there is no player.
+fn wanted_tracks(state: &mut State) -> Option<BTreeSet<String>> {
+    let now = state.now;
+    // An app ends its session instead.
+    let is_out =
+        state.is_marked() || !state.config.is_app() && state.player.presence.is_useless(now);
+    let needed: Vec<_> = state.playlists.fallback.needed(now).collect();
+    let wanted = state.player.demand.wanted(now).or((!needed.is_empty()).then(Vec::new))?;
+    let names = wanted.into_iter().chain(needed).filter(|_| !is_out);
+    let tracks = names.filter_map(|name| state.playlists.catalogue.track(name));
+    Some(tracks.map(|track| track.name.clone()).collect())
+}

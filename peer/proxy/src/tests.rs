@@ -1,0 +1,6 @@
+//! Tests the engine without a shell. The agent tests it with its real HTTP server and client, and the
+//! audience simulator with relay engines and drawn streams.
+
+mod catalogue;
+mod demand;
+mod vectors;
