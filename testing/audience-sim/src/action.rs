@@ -23,6 +23,19 @@ impl Action {
         })
     }
 
+    /// The same for a device, which need not have a peer.
+    pub(crate) fn at_device(peer: PeerId, run: impl FnOnce(&mut Network) + 'static) -> Self {
+        Self::new(move |network| match network.nodes.get_mut(&peer).filter(|node| node.frozen) {
+            Some(node) => node.held_back.push_back(Self::new(run)),
+            None => run(network),
+        })
+    }
+
+    /// Creates an action that passes an event to a device's proxy.
+    pub(crate) fn tell_proxy(peer: PeerId, event: espalier_peer_proxy::Event) -> Self {
+        Self::at_device(peer, move |network| network.tell_proxy(peer, event))
+    }
+
     /// Creates an action that passes an event to a peer's engine.
     pub(crate) fn tell(peer: PeerId, event: Event) -> Self {
         Self::at_peer(peer, move |network| network.tell(peer, event))

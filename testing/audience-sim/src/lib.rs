@@ -13,7 +13,8 @@
 //!
 //! A [`Network`] is ideal at first: it has latencies and uplinks, and is fast enough for thousands of
 //! peers. [`audience`] puts it on lines with queues, loss and congestion control, and compares what
-//! viewers see with and without Espalier.
+//! viewers see with and without Espalier. [`draws`] does the same for random combinations of CDNs,
+//! streams and viewers. The players of both request their media from the real proxy engine.
 //!
 //! Invariant: the same calls produce exactly the same run. There is no clock, and the only
 //! randomness is what the caller provides.
@@ -24,6 +25,8 @@ mod action;
 mod assigning;
 pub mod audience;
 mod cdn;
+mod device;
+pub mod draws;
 mod internet;
 mod lines;
 mod links;
@@ -36,6 +39,7 @@ mod planned;
 mod player;
 mod queue;
 mod rng;
+mod session;
 mod signer;
 mod verdicts;
 mod ways;

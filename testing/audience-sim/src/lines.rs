@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use espalier_peer_core::{FetchId, PeerId};
+use espalier_peer_proxy::CallId;
 
 use crate::action::Action;
 use crate::internet::{FlowId, Internet, LineId, LineSpec, Transport};
@@ -13,11 +14,14 @@ use crate::rng::SimRng;
 
 /// The bytes of a request, a report or another short message.
 pub(crate) const SHORT: u64 = 200;
-/// The id of a request for a media playlist.
-pub(crate) const PLAYLIST: FetchId = FetchId(0);
-/// The id of a player's request for the master playlist. Those for segments add their numbers to it, and
-/// the engine's are below it.
-pub(crate) const MASTER: FetchId = FetchId(1 << 40);
+
+/// Names a request to the CDN.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Ticket {
+    Engine(FetchId),
+    Call(CallId),
+    Player(u64),
+}
 
 /// A connection to the CDN, with HTTP/1.1.
 #[derive(Debug)]
@@ -25,7 +29,7 @@ struct Connection {
     /// The player and the engine have separate connections, as in the native peer.
     is_for_player: bool,
     flows: [FlowId; 2],
-    request: Option<FetchId>,
+    request: Option<Ticket>,
 }
 
 /// A viewer's device.
@@ -112,12 +116,13 @@ impl Lines {
     pub(crate) fn request(
         &mut self,
         peer: PeerId,
-        id: FetchId,
+        id: Ticket,
+        is_media: bool,
         answer: Vec<(u64, Action)>,
         now: Duration,
     ) {
         let Some(device) = self.devices.get_mut(&peer) else { return };
-        let is_for_player = id == PLAYLIST || id >= MASTER;
+        let is_for_player = !matches!(id, Ticket::Engine(_));
         let idle = device.connections.iter().rposition(|connection| {
             connection.request.is_none() && connection.is_for_player == is_for_player
         });
@@ -132,21 +137,13 @@ impl Lines {
                 network.lines().internet.write(flows[1], length, piece, now);
             }
         });
-        let at = if id == PLAYLIST || id == MASTER { now } else { device.paused_until };
+        let at = if is_media { device.paused_until } else { now };
         let answer = Action::new(move |network| network.at(at.max(network.now), answer));
         self.exchange(flows, messages, answer, now);
     }
 
-    /// Returns what happens when a whole answer has arrived at a viewer.
-    pub(crate) fn loaded(peer: PeerId, id: FetchId) -> Action {
-        Action::new(move |network| {
-            network.lines().finish(peer, id);
-            network.loaded.insert((peer, id));
-        })
-    }
-
     /// Frees the connection of a request whose answer is complete.
-    pub(crate) fn finish(&mut self, peer: PeerId, id: FetchId) {
+    pub(crate) fn finish(&mut self, peer: PeerId, id: Ticket) {
         let all =
             self.devices.get_mut(&peer).into_iter().flat_map(|device| &mut device.connections);
         all.filter(|connection| connection.request == Some(id))
@@ -154,7 +151,7 @@ impl Lines {
     }
 
     /// Closes the connections of some requests.
-    pub(crate) fn cancel(&mut self, peer: PeerId, which: impl Fn(FetchId) -> bool) {
+    pub(crate) fn cancel(&mut self, peer: PeerId, which: impl Fn(Ticket) -> bool) {
         let Some(device) = self.devices.get_mut(&peer) else { return };
         for closed in
             device.connections.extract_if(.., |connection| connection.request.is_some_and(&which))

@@ -5,14 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use espalier_media::{parts_name, whole_name};
 use espalier_orchestrator_core::CellEvent;
 use espalier_peer_core::{
-    Command, EngineConfig, Event, FetchId, LinkSide, PeerId, Publication, Welcome,
+    Command, EngineConfig, Event, FetchId, LinkSide, PeerId, Publication, TrackName, Welcome,
 };
+use espalier_peer_proxy::{self as proxy, DownloadEnd};
 
 use crate::action::Action;
 use crate::cdn::CdnFault;
-use crate::lines::Lines;
+use crate::device::Device;
+use crate::draws::Broadcast;
+use crate::lines::{Lines, Ticket};
 use crate::links::LinkInUse;
 use crate::lossy::Lossy;
 use crate::node::Node;
@@ -69,8 +73,10 @@ pub struct Network {
     pub(crate) lines: Option<Lines>,
     /// The messages that have passed the lines to the node.
     pub(crate) at_node: Vec<CellEvent>,
-    /// The answers that have passed them to players themselves.
-    pub(crate) loaded: BTreeSet<(PeerId, FetchId)>,
+    /// The viewers' devices, in a network with lines.
+    pub(crate) devices: BTreeMap<PeerId, Device>,
+    /// A drawn CDN and its signer, which take the place of the origin.
+    pub(crate) broadcast: Option<Box<Broadcast>>,
 }
 
 impl Network {
@@ -98,7 +104,8 @@ impl Network {
             generation: 0,
             lines: None,
             at_node: Vec::new(),
-            loaded: BTreeSet::new(),
+            devices: BTreeMap::new(),
+            broadcast: None,
         };
         network.at(Duration::ZERO, Action::new(Self::publish));
         network
@@ -133,10 +140,12 @@ impl Network {
 
     /// Passes an event to a peer's engine and executes its commands.
     pub fn tell(&mut self, to: PeerId, event: Event) {
-        let now = self.now;
-        let Some(node) = self.nodes.get_mut(&to).filter(|node| node.alive) else {
+        if !self.nodes.get(&to).is_some_and(|node| node.alive) {
             return;
-        };
+        }
+        self.inform_proxy(to, &event);
+        let now = self.now;
+        let node = self.node_mut(to);
         node.engine.handle(event, now);
         let commands: Vec<_> = core::iter::from_fn(|| node.engine.poll_command()).collect();
         for command in commands {
@@ -180,8 +189,9 @@ impl Network {
             Command::CancelFetch { id } => {
                 self.cancelled.insert((from, id));
                 if let Some(lines) = &mut self.lines {
-                    lines.cancel(from, |request| request == id);
+                    lines.cancel(from, |ticket| ticket == Ticket::Engine(id));
                 }
+                self.end_download(from, id, DownloadEnd::Cancelled);
             }
             Command::MoveFeed(places) => {
                 (node.places, node.feed_wanted, node.feed_open) = (places, false, false);
@@ -219,12 +229,31 @@ impl Network {
                 self.peer_messages.push((from, CellEvent::Source(report)));
             }
             Command::ReportTracksWanted { tracks } => {
+                let tracks = tracks.into_iter().map(|name| self.planned_name(from, name)).collect();
+                self.node_mut(from).wanted = Some(Vec::clone(&tracks));
                 self.peer_messages.push((from, CellEvent::WantTracks { peer: from, tracks }));
             }
         }
     }
 
+    /// Returns the name by which the planner knows a track. It has only the parts of a stream in parts.
+    fn planned_name(&self, peer: PeerId, name: TrackName) -> TrackName {
+        let drawn = self.broadcast.as_ref().map(|broadcast| broadcast.has_parts());
+        let is_whole = name != TrackName::none() && whole_name(name.as_str()).is_none();
+        if !(is_whole && self.has_proxy(peer) && drawn.unwrap_or(self.origin.has_parts())) {
+            return name;
+        }
+        parts_name(name.as_str()).parse().unwrap_or(name)
+    }
+
     fn publish_to_player(&mut self, to: PeerId, publication: Publication) {
+        self.tell_proxy(to, proxy::Event::Published(publication.clone()));
+        if self.broadcast.is_some() {
+            if let Publication::Header(statement) | Publication::Listed(statement) = &publication {
+                self.learn_numbers(to, statement);
+            }
+            return;
+        }
         let now = self.now;
         let Some(node) = self.nodes.get_mut(&to) else {
             return;

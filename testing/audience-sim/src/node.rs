@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use espalier_peer_core::{
     Backlog, EngineConfig, FetchRequest, Generation, LinkState, PeerId, RelayEngine, SourceReport,
+    TrackAssignment, TrackName,
 };
 
 use crate::action::Action;
@@ -38,6 +39,9 @@ pub struct Node {
     pub link_reports: Vec<(Duration, PeerId, LinkState)>,
     /// The generation of the newest assignment that the peer has acknowledged.
     pub acknowledged: Generation,
+    /// The tracks of the planner's last assignment, and those that the peer has last asked for.
+    pub(crate) assigned: Vec<TrackAssignment>,
+    pub(crate) wanted: Option<Vec<TrackName>>,
     pub(crate) upload_bps: u64,
     /// When the uplink will have sent all of the peer's messages.
     pub(crate) uplink_free: Duration,
@@ -67,6 +71,8 @@ impl Node {
             reports: Vec::new(),
             link_reports: Vec::new(),
             acknowledged: Generation::default(),
+            assigned: Vec::new(),
+            wanted: None,
             upload_bps,
             uplink_free: Duration::ZERO,
             held_back: VecDeque::new(),

@@ -20,10 +20,12 @@ const WINDOW: u64 = 6;
 /// The number of parts of a segment.
 const PARTS: u64 = 4;
 
+pub(crate) const MASTER_URL: &str = "http://cdn/master.m3u8";
+
 /// A stream whose segments are published, listed and signed.
 #[derive(Debug)]
 pub struct Origin {
-    key: StatementKey,
+    pub(crate) key: StatementKey,
     /// The name of each track, and the approximate size of its segments in bytes.
     media: Vec<(String, usize)>,
     /// Whether segments need an init section.
@@ -38,6 +40,8 @@ pub struct Origin {
     signed: BTreeMap<u64, (Duration, Vec<Bytes>)>,
     /// The duration of a segment, which is also the target duration.
     pub(crate) target: Duration,
+    /// How many segments a player's playlist lists; `None` if it is a recording.
+    pub(crate) listed: Option<u64>,
 }
 
 impl Origin {
@@ -61,6 +65,7 @@ impl Origin {
             published: Vec::new(),
             signed: BTreeMap::new(),
             target: TARGET,
+            listed: Some(WINDOW),
         }
     }
 
@@ -166,8 +171,57 @@ impl Origin {
         self.bytes(key).len() as u64
     }
 
-    fn uri(key: &ObjectKey) -> String {
+    pub(crate) fn uri(key: &ObjectKey) -> String {
         format!("http://cdn/{}/{}", key.track.0, key.file_name("ts"))
+    }
+
+    pub(crate) fn has_parts(&self) -> bool {
+        self.parts > 1
+    }
+
+    /// Returns the master playlist or a media playlist.
+    pub(crate) fn playlist(&self, url: &str) -> Option<String> {
+        let name = url.strip_prefix("http://cdn/")?.strip_suffix(".m3u8")?;
+        let variant = |(name, bytes): &(String, usize)| {
+            let bps = *bytes as u64 * self.parts * 8 / self.target.as_secs();
+            format!("#EXT-X-STREAM-INF:BANDWIDTH={bps}\nhttp://cdn/{name}.m3u8\n")
+        };
+        if url == MASTER_URL {
+            return Some(
+                self.media
+                    .iter()
+                    .map(variant)
+                    .fold("#EXTM3U\n".to_owned(), |text, next| text + &next),
+            );
+        }
+        let (track, _) = (0..).zip(&self.media).find(|(_, (known, _))| known == name)?;
+        let target = self.target.as_secs();
+        let end = self.next_sequence();
+        let first = self.listed.map_or(0, |listed| (end / self.parts).saturating_sub(listed));
+        let part = self.interval().as_secs_f64();
+        let mut lines =
+            vec![format!("#EXTM3U\n#EXT-X-TARGETDURATION:{target}\n#EXT-X-MEDIA-SEQUENCE:{first}")];
+        lines.extend(self.has_parts().then(|| format!("#EXT-X-PART-INF:PART-TARGET={part}")));
+        for number in first * self.parts..end {
+            if self.has_parts() {
+                let uri = Self::uri(&self.segment(track, number));
+                lines.push(format!("#EXT-X-PART:DURATION={part},URI=\"{uri}\""));
+            }
+            if (number + 1).is_multiple_of(self.parts) {
+                let whole = ObjectKey::segment(TrackIndex(track), 0, number / self.parts);
+                lines.push(format!("#EXTINF:{target},\n{}", Self::uri(&whole)));
+            }
+        }
+        lines.extend(self.listed.is_none().then(|| "#EXT-X-ENDLIST".to_owned()));
+        Some(lines.join("\n") + "\n")
+    }
+
+    /// Returns the number of the last segment or part in a media playlist.
+    pub(crate) fn last_listed(&self, playlist: &str) -> Option<u64> {
+        let first = playlist.lines().find_map(|line| line.strip_prefix("#EXT-X-MEDIA-SEQUENCE:"));
+        let count =
+            playlist.matches(if self.has_parts() { "#EXT-X-PART:" } else { "#EXTINF:" }).count();
+        (first?.parse::<u64>().ok()? * self.parts + count as u64).checked_sub(1)
     }
 
     pub(crate) fn resource(&self, uri: &str) -> Option<Bytes> {

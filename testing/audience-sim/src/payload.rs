@@ -19,7 +19,12 @@ static PATTERN: LazyLock<Vec<u8>> = LazyLock::new(|| {
 pub(crate) fn payload(key: &ObjectKey, offset: usize, length: usize) -> Bytes {
     let seed = key.sequence * 31 + u64::from(key.track.0) * 1_009 + u64::from(key.part) * 7;
     let seed = seed + u64::from(key.kind == ObjectKind::Init);
-    let start = (usize::try_from(seed).unwrap_or(0) + offset) % PERIOD;
+    pattern(seed, offset, length)
+}
+
+/// Returns `length` bytes from `offset` on, of the file that a number stands for.
+pub(crate) fn pattern(seed: u64, offset: usize, length: usize) -> Bytes {
+    let start = (usize::try_from(seed % PERIOD as u64).unwrap_or(0) + offset) % PERIOD;
     Bytes::from_static(&PATTERN[start..start + length])
 }
 

@@ -77,6 +77,9 @@ impl Planned {
                 }
                 CellCommand::Assign { peer, assignment } => {
                     let upload_bps = self.claims.get(&peer).copied().unwrap_or(0);
+                    if let Some(node) = self.network.nodes.get_mut(&peer) {
+                        node.assigned.clone_from(&assignment.tracks);
+                    }
                     self.tell(peer, Event::Assignment { assignment, upload_bps });
                 }
                 // Commits never fail in this simulation.
@@ -120,12 +123,12 @@ impl Planned {
                 if let CellEvent::SessionOpened(opened) = &event {
                     self.tell(opened.peer, self.network.welcome());
                     // The shell has asked for the feed together with the session.
-                    self.network.node_mut(opened.peer).feed_wanted = true;
                     let peer = opened.peer;
-                    self.network.at(
-                        self.network.now,
-                        Action::new(move |network| network.open_feed(peer, 0)),
-                    );
+                    if opened.generation.is_none() {
+                        self.network.node_mut(peer).feed_wanted = true;
+                        let open = Action::new(move |network| network.open_feed(peer, 0));
+                        self.network.at(self.network.now, open);
+                    }
                 }
                 self.event(event);
             }

@@ -39,7 +39,7 @@ impl Network {
         }
     }
 
-    fn news(&mut self, event: &FeedEvent, delay: Duration) {
+    pub(crate) fn news(&mut self, event: &FeedEvent, delay: Duration) {
         let open = self
             .nodes
             .iter()
@@ -49,7 +49,7 @@ impl Network {
         }
     }
 
-    fn send_news(&mut self, to: PeerId, serial: u64, event: FeedEvent, delay: Duration) {
+    pub(crate) fn send_news(&mut self, to: PeerId, serial: u64, event: FeedEvent, delay: Duration) {
         let length =
             if let FeedEvent::Statement(bytes) = &event { bytes.len() as u64 } else { SHORT };
         let news = Action::at_peer(to, move |network| {
@@ -79,9 +79,10 @@ impl Network {
         }
         node.feed_open = true;
         node.feed_opened += 1;
-        let statements = match node.places.first() {
-            Some(place) => self.origin.around(place),
-            None => self.origin.window().into_iter().map(FeedEvent::Statement).collect(),
+        let statements = match (&mut self.broadcast, node.places.first()) {
+            (Some(broadcast), _) => broadcast.open_feed(id, serial, &node.places),
+            (None, Some(place)) => self.origin.around(place),
+            (None, None) => self.origin.window().into_iter().map(FeedEvent::Statement).collect(),
         };
         let messages =
             core::iter::once(FeedEvent::Opened).chain(statements).chain([FeedEvent::CaughtUp]);

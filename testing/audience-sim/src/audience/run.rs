@@ -23,6 +23,9 @@ use crate::rng::SimRng;
 /// When a scene begins. The playlist has enough segments by then.
 pub(super) const BEGIN: Duration = Duration::from_secs(12);
 
+/// A playlist lists so many more segments than its furthest viewer is behind.
+const LISTED: u64 = 8;
+
 /// How the viewers get the stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Delivery {
@@ -30,7 +33,7 @@ pub enum Delivery {
     Cdn,
     /// The same with a CDN whose capacity has no limit.
     UnlimitedCdn,
-    /// Each player reads from a relay engine.
+    /// Each player reads from a proxy engine and its relay engine.
     Espalier,
 }
 
@@ -99,6 +102,8 @@ impl Scene {
     fn world(&self, number: u64) -> Planned {
         let seed = SimRng::new(number);
         let mut network = Network::new(self.origin(&seed));
+        let furthest = self.behind.iter().max().copied().unwrap_or(0);
+        network.origin.listed = furthest.checked_add(LISTED);
         network.ways.visits = draw_visits(self, &seed);
         let server = LineSpec {
             up_bps: bps(self.origin_uplink),

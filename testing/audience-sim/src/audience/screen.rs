@@ -30,6 +30,8 @@ pub(super) struct Screen {
     estimate_bps: Option<u64>,
     newest: Option<u64>,
     reload_at: Duration,
+    /// Whether the playlist is that of a recording.
+    pub(super) has_ended: bool,
     next: Option<u64>,
     /// The segment that is being loaded.
     pub(super) loading: Option<u64>,
@@ -66,7 +68,9 @@ impl Screen {
 
     /// Returns whether to load the playlist, in which the origin lists this segment last.
     pub(super) fn reloads(&self, listed: u64, now: Duration) -> bool {
-        if self.interval < TARGET { self.newest < Some(listed) } else { now >= self.reload_at }
+        let is_due =
+            if self.interval < TARGET { self.newest < Some(listed) } else { now >= self.reload_at };
+        is_due && !self.has_ended
     }
 
     /// Takes the newest segment of a playlist that was requested at this time.

@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use espalier_orchestrator_core::{
-    CellEvent, DeviceClass, Locality, NatClass, PeerProfile, PeerReport, PeerRole, SessionOpened,
+    CellEvent, DeviceClass, Locality, NatClass, PeerProfile, PeerRole, SessionOpened,
 };
-use espalier_peer_core::{Event, FetchId, LinkState, PeerId, TrackName};
+use espalier_peer_core::{LinkState, PeerId, TrackName};
+use espalier_peer_proxy::{Access, Event};
+use http::HeaderMap;
 
 use super::figures::Figures;
 use super::people::Visit;
@@ -15,26 +17,16 @@ use super::scenes::{Ingredient, Scene, bps};
 use super::screen::Screen;
 use super::whole;
 use crate::action::Action;
+use crate::device::LOCAL;
 use crate::internet::LineId;
-use crate::lines::{Lines, MASTER, PLAYLIST, SHORT};
 use crate::network::{MS, Network};
-use crate::origin::Origin;
+use crate::origin::{MASTER_URL, Origin};
 use crate::planned::Planned;
 use crate::rng::SimRng;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// What a native peer offers by default, in bit/s.
 const OFFER: u64 = 20_000_000;
-
-/// Where the player's request for a segment is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Request {
-    /// It waits for the descriptor until this time.
-    Unmatched(Duration),
-    Engine,
-    /// It went to the CDN at this time.
-    Cdn(Duration),
-}
 
 #[derive(Debug)]
 pub(super) struct Viewer {
@@ -52,11 +44,12 @@ pub(super) struct Viewer {
     outage_end: Option<Duration>,
     /// When the radio changes next.
     radio_until: Duration,
-    /// When the player requested the playlist that it waits for.
-    reloading: Option<Duration>,
-    /// How long the last playlist took.
-    latency: Duration,
-    request: Request,
+    /// The player's open requests: for the master playlist, for a media playlist with its time, and for media.
+    opening: Option<u64>,
+    reloading: Option<(u64, Duration)>,
+    loading: Option<u64>,
+    /// The URL of each rendition's playlist.
+    variants: Vec<String>,
     /// The peers from which it got the stream at the last count; `None` before any has sent something.
     parents: Option<BTreeSet<PeerId>>,
 }
@@ -75,7 +68,13 @@ impl Viewer {
         let now = network.now;
         let behind = scene.behind.iter().cycle().nth(usize::try_from(id.0).unwrap_or(0));
         let screen = Screen::new(network.origin.interval(), *behind.unwrap_or(&3));
-        let viewer = Self {
+        network.lines().attach(id, line);
+        let mut url = MASTER_URL.to_owned();
+        if delivery == Delivery::Espalier {
+            network.start_proxy(id, Some(url), Access::default());
+            url = format!("{LOCAL}master.m3u8");
+        }
+        Self {
             id,
             visit,
             line,
@@ -87,14 +86,12 @@ impl Viewer {
             requested: now,
             outage_end: None,
             radio_until: now,
+            opening: Some(network.get(id, &url, HeaderMap::new())),
             reloading: None,
-            latency: Duration::ZERO,
-            request: Request::Engine,
+            loading: None,
+            variants: Vec::new(),
             parents: None,
-        };
-        network.lines().attach(id, line);
-        viewer.load(MASTER, SHORT, network);
-        viewer
+        }
     }
 
     fn join(&mut self, scene: &Scene, world: &mut Planned) {
@@ -105,7 +102,7 @@ impl Viewer {
         network.add_detached(id.0, OFFER, |config| {
             (config.upload_is_limited, config.verify) = (false, crate::payload::verify);
         });
-        network.tell(id, Event::Player { is_present: true });
+        network.tell_proxy(id, Event::AgentStarted(PeerRole::Contributor));
         if let Some((_, fault)) = visit.faulty {
             fault.begin(id, world);
         }
@@ -222,27 +219,7 @@ impl Viewer {
             world.report(peer, CellEvent::ProfileChanged { peer, profile });
         }
         if age_ms % 1_000 == 990 {
-            let node = world.network.node(peer);
-            let snapshot = node.engine.snapshot(world.network.now);
-            let (backlogged_ms, backlogged_bytes) = node.backlog.totals();
-            let millis = |time: Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
-            let report = PeerReport {
-                bytes_from_cdn: snapshot.counters.bytes_from_cdn,
-                bytes_from_peers: snapshot.counters.bytes_from_peers,
-                bytes_pulled: snapshot.counters.bytes_from_standby,
-                bytes_to_peers: snapshot.counters.bytes_to_peers,
-                buffer_ms: millis(snapshot.playout.buffer),
-                stall_ms: millis(snapshot.playout.stalled),
-                upload_bps: snapshot.upload_bps,
-                cdn_ignores_ranges: snapshot.cdn_ignores_ranges,
-                pulls: true,
-                is_shifted: snapshot.is_shifted,
-                span: snapshot.span,
-                cdn_bps: snapshot.cdn_bps,
-                backlogged_ms,
-                backlogged_bytes,
-                ..PeerReport::default()
-            };
+            let report = world.network.report_of(peer);
             match self.visit.faulty {
                 Some((_, fault)) => fault.report(peer, report, world),
                 None => world.report(peer, CellEvent::Report { peer, report }),
@@ -267,67 +244,12 @@ impl Viewer {
         self.parents = Some(parents);
     }
 
-    /// Passes the player's request to the engine or to the CDN, as a front end does. Returns whether it has
-    /// been answered.
-    fn pass(&mut self, number: u64, network: &mut Network) -> bool {
-        let now = network.now;
-        let id = FetchId(MASTER.0 + number);
-        let object = network.origin.segment(self.screen.level, number);
-        let length = network.origin.length(&object);
-        let is_known = || network.node(self.id).engine.knows(&object);
-        let store = network.nodes.get(&self.id).map(|node| &node.player);
-        let serves = store.filter(|player| !player.lost.contains(&number));
-        let event = match (self.request, serves) {
-            (Request::Cdn(since), _) => {
-                let is_loaded = network.loaded.remove(&(self.id, id));
-                if is_loaded && store.is_some() {
-                    let latency = self.latency;
-                    let transfer = (now - since).saturating_sub(self.latency);
-                    network.at(
-                        now,
-                        Action::tell(self.id, Event::PlayerMeasured { length, latency, transfer }),
-                    );
-                    if self.screen.is_shifted() {
-                        network.tell(self.id, Event::PlayerLoaded(network.origin.bytes(&object)));
-                    }
-                }
-                return is_loaded;
-            }
-            (Request::Engine, Some(store)) => return store.whole.contains(&object),
-            (Request::Unmatched(_), Some(store))
-                if store.listed.contains(&object) && is_known() =>
-            {
-                self.request = Request::Engine;
-                Event::PlayerWants { object, within: Some(self.screen.buffer(now)) }
-            }
-            (Request::Unmatched(until), Some(store)) if now < until && !store.is_bypassing => {
-                return false;
-            }
-            (Request::Unmatched(_) | Request::Engine, _) => {
-                self.request = Request::Cdn(now);
-                self.load(id, length, network);
-                Event::PlayerFetches { object }
-            }
-        };
-        network.at(now, Action::tell(self.id, event));
-        false
-    }
-
     /// Counts a segment that has arrived, and lets the player choose the rendition of the next one.
-    fn on_segment(
-        &mut self,
-        number: u64,
-        scene: &Scene,
-        network: &mut Network,
-        figures: &mut Figures,
-    ) {
+    fn on_segment(&mut self, scene: &Scene, network: &Network, figures: &mut Figures) {
         let now = network.now;
-        let level = self.screen.level;
-        let length = network.origin.length(&network.origin.segment(level, number));
-        // While the tree is in time, a front end answers at the rate of the connection.
-        let is_paced = self.request == Request::Engine && self.screen.buffer(now) > SECOND / 2;
-        let measured = whole(8.0 * length as f64 / (now - self.requested).as_secs_f64());
-        let sample = if is_paced { self.visit.line.down_bps } else { measured };
+        let number = self.screen.loading.unwrap_or(0);
+        let length = network.origin.length(&network.origin.segment(self.screen.level, number));
+        let sample = whole(8.0 * length as f64 / (now - self.requested).as_secs_f64());
         let stalls = self.screen.stalls.len();
         self.screen.on_loaded(now);
         let was_out = self.outage_end.is_some_and(|end| now < end + 10 * SECOND);
@@ -335,48 +257,58 @@ impl Viewer {
         figures.played_bytes += length;
         figures.played += network.origin.interval();
         self.screen.adapt(sample, scene.stream_bps(), network.origin.tracks());
-        if self.screen.level != level {
-            network.tell(self.id, Event::TracksWanted { tracks: self.tracks(network) });
-        }
     }
 
     fn play(&mut self, scene: &Scene, network: &mut Network, figures: &mut Figures) {
         let now = network.now;
-        if let Some(requested) =
-            self.reloading.take_if(|_| network.loaded.remove(&(self.id, PLAYLIST)))
-        {
-            self.latency = now - requested;
-            self.screen.on_playlist(network.origin.next_sequence() - 1, requested);
+        self.take_playlists(network);
+        if let Some(response) = self.loading.and_then(|id| network.take_response(self.id, id)) {
+            self.loading = None;
+            match response.is_success() {
+                true => self.on_segment(scene, network, figures),
+                false => self.screen.loading = None,
+            }
         }
-        if let Some(number) = self.screen.loading.filter(|number| self.pass(*number, network)) {
-            self.on_segment(number, scene, network, figures);
-        }
+        let Some(playlist) = self.variants.get(self.screen.level as usize) else { return };
         if !self.screen.is_full(now)
             && let Some(number) = self.screen.poll()
         {
-            // The first request waits for the session, or newcomers would fill the connection of an office.
-            self.request =
-                Request::Unmatched((now + self.screen.buffer(now) / 2).max(self.arrived + SECOND));
-            if self.screen.is_shifted() {
-                self.request = Request::Unmatched(
-                    now + self.screen.buffer(now).saturating_sub(SECOND * 5 / 2),
-                );
-                let place = Origin::place(&network.origin.segment(self.screen.level, number));
-                network.at(now, Action::tell(self.id, Event::PlayerSeeks(place)));
+            let object = network.origin.segment(self.screen.level, number);
+            let local = playlist
+                .strip_suffix("index.m3u8")
+                .map(|folder| folder.to_owned() + &object.file_name("ts"));
+            // A page sees its player's buffer. A native peer has to estimate it.
+            if scene.has(Ingredient::Pages) {
+                network.tell_proxy(self.id, Event::Buffer(Some(self.screen.buffer(now))));
             }
             self.requested = now;
-            self.pass(number, network);
+            let url = local.unwrap_or_else(|| Origin::uri(&object));
+            self.loading = Some(network.get(self.id, &url, HeaderMap::new()));
         }
-        let may_reload = self.reloading.is_none() && network.loaded.contains(&(self.id, MASTER));
-        if may_reload && self.screen.reloads(network.origin.next_sequence() - 1, now) {
-            self.reloading = Some(network.now);
-            self.load(PLAYLIST, SHORT, network);
+        if self.reloading.is_none() && self.screen.reloads(network.origin.next_sequence() - 1, now)
+        {
+            self.reloading = Some((network.get(self.id, playlist, HeaderMap::new()), now));
         }
     }
 
-    fn load(&self, id: FetchId, length: u64, network: &mut Network) {
-        let now = network.now;
-        network.lines().request(self.id, id, vec![(length, Lines::loaded(self.id, id))], now);
+    fn take_playlists(&mut self, network: &mut Network) {
+        if let Some(master) = self.opening.and_then(|id| network.take_response(self.id, id)) {
+            let text = master.text();
+            let uris = text.lines().filter(|line| !line.starts_with('#'));
+            let folder = if self.delivery == Delivery::Espalier { LOCAL } else { "" };
+            self.variants = uris.map(|uri| format!("{folder}{uri}")).collect();
+            self.opening = None;
+        }
+        if let Some((id, requested)) = self.reloading
+            && let Some(response) = network.take_response(self.id, id)
+        {
+            self.reloading = None;
+            let text = response.text();
+            if let Some(newest) = network.origin.last_listed(&text) {
+                self.screen.on_playlist(newest, requested);
+                self.screen.has_ended = text.ends_with("#EXT-X-ENDLIST\n");
+            }
+        }
     }
 
     /// Ends the visit, and counts what the viewer has seen.
@@ -399,6 +331,7 @@ impl Viewer {
                 *length * (*at >= BEGIN + Duration::from_secs(scene.steady)).into();
         }
         world.network.lines().cancel(peer, |_| true);
+        world.network.devices.remove(&peer);
         let Some(node) = world.network.nodes.get(&peer) else { return };
         let snapshot = node.engine.snapshot(now);
         figures.add_reasons(snapshot.counters.cdn_bytes_by_reason);

@@ -1,0 +1,3 @@
+//! Compares simulated viewers with the same viewers on the CDN alone.
+
+mod scenes;
