@@ -4,6 +4,7 @@ import { cp, readFile, readdir, rm, writeFile } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { gzipSync } from "node:zlib";
+import { minify } from "terser";
 import { LOADS_ANYWHERE, patch } from "./browsers.mjs";
 import { internalMembers } from "./mangled.mjs";
 import { licencesOf } from "./page.mjs";
@@ -92,7 +93,21 @@ async function bundled(entry, outfile, plugins) {
     metafile: true,
     write: false,
   });
-  const files = outputFiles.map(({ path, contents }) => [basename(path), contents]);
+  // terser saves another 4 % with gzip.
+  const [map, code] = [".map", ".js"].map(
+    (end) => outputFiles.find(({ path }) => path.endsWith(end)).text,
+  );
+  const small = await minify(code, {
+    module: true,
+    ecma: 2016,
+    safari10: true,
+    sourceMap: { content: map },
+  });
+  const name = basename(outfile);
+  const files = [
+    [name, Buffer.from(small.code)],
+    [`${name}.map`, Buffer.from(small.map)],
+  ];
   return { files, outputs: Object.values(metafile.outputs) };
 }
 

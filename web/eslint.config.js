@@ -8,6 +8,24 @@ export default tseslint.config(
   { ignores: ["**/dist/**", "**/gen/**", "dashboard/**", "released/**"] },
   js.configs.recommended,
   {
+    // The engines are pure, so that recorded cases and virtual time can drive them.
+    files: [
+      "client/src/engine/*.ts",
+      "client/src/players/{proxy_engine,delivery,demand,matcher,rate,reception,samples,time_shift,tracks,urls,use}.ts",
+    ],
+    rules: {
+      "no-restricted-globals": [
+        "error",
+        "Date",
+        "fetch",
+        "performance",
+        "queueMicrotask",
+        "setInterval",
+        "setTimeout",
+      ],
+    },
+  },
+  {
     files: ["client/src/**/*.ts", "hls/src/**/*.ts", "player/src/**/*.ts"],
     extends: [...tseslint.configs.strictTypeChecked],
     languageOptions: {

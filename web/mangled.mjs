@@ -5,6 +5,8 @@ import ts from "typescript";
 
 /** The classes that a page can reach. */
 const EXPORTED = ["Espalier", "EspalierPlayer"];
+/** The files whose types reach neither a page nor a worker nor a node: those of the two engines. */
+const INTERNAL_TYPES = "(engine.(?!types)|players.(?!figures|lookup|meter|urls))\\w+\\.ts$";
 
 async function textsIn(folder, pattern) {
   const root = join(import.meta.dirname, folder);
@@ -13,8 +15,8 @@ async function textsIn(folder, pattern) {
 }
 
 /**
- * Returns a pattern for esbuild's `mangleProps`. A name stays if it is public, or if a type, a string, the
- * browser or hls.js has it too.
+ * Returns a pattern for esbuild's `mangleProps`. A name stays if it is public, or if a string, the browser,
+ * hls.js or a type outside the engines has it too.
  */
 export async function internalMembers() {
   const foreign = [
@@ -22,18 +24,26 @@ export async function internalMembers() {
     ...(await textsIn("node_modules/hls.js/dist", /^hls\.d\.ts$/)),
   ];
   const [members, kept] = [new Set(), new Set(foreign.join().match(/\w+(?=\??[:(<])/g))];
+  let hasInternalTypes = false;
   const visit = (node) => {
     ts.forEachChild(node, visit);
-    if (ts.isStringLiteral(node)) kept.add(node.text);
+    if (
+      ts.isStringLiteral(node) &&
+      !ts.isLiteralTypeNode(node.parent) &&
+      !ts.isImportDeclaration(node.parent)
+    )
+      kept.add(node.text);
     if (!node.name || !ts.isIdentifier(node.name)) return;
     if (ts.isClassElement(node) || ts.isParameterPropertyDeclaration(node, node.parent)) {
       const isPrivate = ts.getCombinedModifierFlags(node) & ts.ModifierFlags.Private;
       const isExported = EXPORTED.includes(ts.findAncestor(node, ts.isClassLike)?.name?.text);
       (isExported && !isPrivate ? kept : members).add(node.name.text);
-    } else if (ts.isTypeElement(node)) kept.add(node.name.text);
+    } else if (ts.isTypeElement(node)) (hasInternalTypes ? members : kept).add(node.name.text);
   };
+  const read = (text) => visit(ts.createSourceFile("", text, ts.ScriptTarget.Latest, true));
   for (const folder of ["client/src", "hls/src"])
-    for (const text of await textsIn(folder, /\.ts$/))
-      visit(ts.createSourceFile("", text, ts.ScriptTarget.Latest, true));
+    (await textsIn(folder, new RegExp(`^(?!${INTERNAL_TYPES}).*\\.ts$`))).forEach(read);
+  hasInternalTypes = true;
+  (await textsIn("client/src", new RegExp(`^${INTERNAL_TYPES}`))).forEach(read);
   return new RegExp(`^(\\$.*|${[...members].filter((name) => !kept.has(name)).join("|")})$`);
 }

@@ -1,7 +1,8 @@
 //! All segments that the origin lists, for viewers behind live. A signer keeps them only in memory.
 //!
 //! A segment keeps the hashes that it got while it was live. Any other is hashed once two viewers want it,
-//! because a signer costs the origin as much as a viewer.
+//! because a signer costs the origin as much as a viewer. They may jump away before they share it, so the
+//! archive keeps an account: it hashes only a few segments more than viewers have saved.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -11,6 +12,12 @@ use crate::{Descriptor, HashedObject, ObjectKey, ObjectKind, Place, TrackIndex};
 
 /// A viewer wants so many segments ahead. Whoever is further ahead does not keep them long enough.
 const REACH: u64 = 64;
+/// The archive may hash so many segments in advance: twice as many for five viewers, three times for ten.
+pub const ADVANCE: u64 = Place::AHEAD;
+/// It may also hash one segment for so many that viewers play.
+const TOLERATED: u64 = 50;
+/// How many positions of viewers are remembered.
+const MAX_POSITIONS: usize = 1 << 16;
 /// The maximum number of old segments that are downloaded at once.
 const PARALLEL: usize = 4;
 /// The pause after a segment could not be read.
@@ -25,6 +32,10 @@ pub struct Archive {
     /// The number of feeds of each viewer at each position.
     viewers: BTreeMap<(ObjectKey, u64), usize>,
     reading: usize,
+    /// Where the viewers have last entered each track.
+    positions: BTreeMap<(u64, TrackIndex), u64>,
+    /// What hashing has cost beyond what viewers have saved, in segments times [`TOLERATED`].
+    debt: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,6 +43,8 @@ enum Read {
     Idle,
     Running,
     Failed(Duration),
+    /// A viewer has played it with hashes, so each further one saves a download.
+    Played,
 }
 
 /// What a feed does about a segment.
@@ -139,10 +152,29 @@ impl Archive {
     pub fn enter(&mut self, place: &Place, viewer: u64) -> Option<Visit> {
         let at = self.locate(place)?;
         *self.viewers.entry((at, viewer)).or_default() += 1;
+        self.credit(at, viewer);
         let before = at.sequence.saturating_sub(Place::BEHIND)..at.sequence;
         let numbers = (at.sequence..at.sequence.saturating_add(Place::AHEAD)).chain(before);
         let open = numbers.map(|sequence| (ObjectKey { sequence, ..at }, false)).collect();
         Some(Visit { at, viewer, open })
+    }
+
+    /// Counts the segments that a viewer has played since it last entered, unless it has jumped.
+    fn credit(&mut self, at: ObjectKey, viewer: u64) {
+        if self.positions.len() >= MAX_POSITIONS {
+            self.positions.clear();
+        }
+        let before = self.positions.insert((viewer, at.track), at.sequence);
+        let Some(sequence) =
+            before.filter(|before| at.sequence.wrapping_sub(*before) <= Place::AHEAD)
+        else {
+            return;
+        };
+        for (_, (segment, read)) in self.segments.range_mut(ObjectKey { sequence, ..at }..at) {
+            let is_saved =
+                !segment.is_unread && std::mem::replace(read, Read::Played) == Read::Played;
+            self.debt = self.debt.saturating_sub(if is_saved { TOLERATED + 1 } else { 1 });
+        }
     }
 
     /// Ends a visit.
@@ -156,38 +188,43 @@ impl Archive {
     pub fn steps(&mut self, visit: &mut Visit, now: Duration) -> Vec<Step> {
         let mut steps = Vec::new();
         for (key, was_sent) in std::mem::take(&mut visit.open) {
-            let is_shared = self.is_shared(key, visit.at, visit.viewer);
-            match self.step(key, is_shared, now) {
+            let may_hash = self.is_worth_hashing(key, visit);
+            match self.step(key, may_hash, now) {
                 Some(Step::Describe(segment)) if !(was_sent && segment.is_unread) => {
                     visit.open.extend(segment.is_unread.then_some((key, true)));
                     steps.push(Step::Describe(segment));
                 }
-                Some(step) => {
+                Some(Step::Hash(segment)) => {
+                    self.debt += TOLERATED;
                     visit.open.push((key, was_sent));
-                    steps.extend(matches!(step, Step::Hash(_)).then_some(step));
+                    steps.push(Step::Hash(segment));
                 }
+                Some(Step::Describe(_) | Step::Wait) => visit.open.push((key, was_sent)),
                 None => {}
             }
         }
         steps
     }
 
-    /// Returns whether another viewer is going to play a segment, or has just loaded it for this one.
-    fn is_shared(&self, key: ObjectKey, at: ObjectKey, viewer: u64) -> bool {
-        let ahead = if key < at { 0 } else { Place::BEHIND };
+    /// Returns whether enough other viewers are going to play a segment, or have just loaded it for this one.
+    fn is_worth_hashing(&self, key: ObjectKey, visit: &Visit) -> bool {
+        let ahead = if key < visit.at { 0 } else { Place::BEHIND };
         let first = ObjectKey { sequence: key.sequence.saturating_sub(REACH), ..key };
         let last = ObjectKey { sequence: key.sequence.saturating_add(ahead), ..key };
-        self.viewers.range((first, 0)..=(last, u64::MAX)).any(|((_, other), _)| *other != viewer)
+        let near = self.viewers.range((first, 0)..=(last, u64::MAX));
+        let mut others = near.filter(|((_, viewer), _)| *viewer != visit.viewer);
+        let needed = (self.debt / (ADVANCE * TOLERATED) + 1).saturating_pow(2);
+        others.nth(usize::try_from(needed - 1).unwrap_or(usize::MAX)).is_some()
     }
 
     /// Returns what to do about a segment; `None` if the origin no longer lists it.
-    pub fn step(&mut self, key: ObjectKey, is_shared: bool, now: Duration) -> Option<Step> {
+    pub fn step(&mut self, key: ObjectKey, may_hash: bool, now: Duration) -> Option<Step> {
         if self.described.get(&key.track) < Some(&key) {
             return Some(Step::Wait);
         }
         let (segment, read) = self.segments.get_mut(&key)?;
         let has_failed = matches!(*read, Read::Failed(at) if now < at + RETRY);
-        Some(if !segment.is_unread || !is_shared || has_failed {
+        Some(if !segment.is_unread || has_failed || !may_hash && *read != Read::Running {
             Step::Describe(segment.clone())
         } else if *read == Read::Running || self.reading >= PARALLEL {
             Step::Wait

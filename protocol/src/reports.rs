@@ -104,6 +104,8 @@ pub struct PeerReport {
     pub cdn_ignores_ranges: bool,
     /// Whether the viewer leaves because the CDN gives it bytes of its own.
     pub marked_per_viewer: bool,
+    /// Whether it cannot share because its URLs need samples, and the CDN ignores `Range`.
+    pub cannot_sample: bool,
     /// Whether the peer follows the mesh in its assignments.
     pub pulls: bool,
     /// The rate of its current downloads from the CDN, in bit/s of payload; 0 if there are none.

@@ -28,10 +28,10 @@ pub(crate) const PREPARATIONS: [&str; 3] = ["tools", "web: packages", "build"];
 /// have no time limit.
 pub(crate) const TURNS: usize = SLICES.len() - 2;
 
-/// Selects the tests of the audience simulator, and the planner's longest random test.
+/// Selects the scenes of the audience simulator, and the planner's longest random test.
 macro_rules! audiences {
     () => {
-        "(binary(audience) | test(after_many_random_events))"
+        "(binary(audience) & not test(/^draws::/) | test(after_many_random_events))"
     };
 }
 
@@ -233,6 +233,12 @@ pub(crate) const SLICES: &[&[Step]] = &[
     ],
     &[
         step("fuzz", "libFuzzer finds no input for which a parser fails or needs too much", Own(fuzz::check)),
+    ],
+    &[
+        step("sim: draws", "3,000 drawn CDNs, streams and viewers, with Espalier and alone", Cargo(&[
+            "run", "--profile=test", "--package=espalier-peer-network", "--example=draws", "--",
+            "--first=1001", "--seeds=3000", "--tolerate=40",
+        ])),
     ],
     // CI has no turns for these two.
     &[

@@ -38,6 +38,8 @@ pub(super) struct ChannelStatus {
     pub(super) origin_mismatches: u64,
     /// Whether viewers have left because the CDN gives each of them its own bytes.
     pub(super) marked_per_viewer: bool,
+    /// Whether viewers cannot share because the CDN ignores `Range` and their URLs differ.
+    pub(super) cannot_sample: bool,
     /// Whether an experiment has turned the trees off for new viewers.
     pub(super) trees_off: bool,
 }
@@ -66,6 +68,7 @@ impl From<v1::Channel> for ChannelStatus {
             late: audience.map_or(0, |audience| audience.late),
             origin_mismatches: audience.map_or(0, |audience| audience.origin_mismatches),
             marked_per_viewer: audience.is_some_and(|audience| audience.marked_per_viewer),
+            cannot_sample: audience.is_some_and(|audience| audience.cannot_sample),
             degraded: wire.degraded,
             trees_off: wire.experiment.is_some_and(|it| it.trees_off),
             exceeded_budgets: wire

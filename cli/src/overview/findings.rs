@@ -287,6 +287,14 @@ mod tests {
     }
 
     #[test]
+    fn sessions_at_a_cdn_without_ranges_name_the_setting_that_helps() {
+        let mut unsampled = channel("news", 30);
+        unsampled.audience.get_or_insert_default().cannot_sample = true;
+        let words: &[&str] = &["news: viewers cannot share", "viewer_address_parts"];
+        check(&observation(vec![unsampled]), &[(Problem, words)]);
+    }
+
+    #[test]
     fn a_stream_that_is_marked_per_viewer_is_a_problem() {
         let mut marked = channel("news", 30);
         marked.audience.get_or_insert_default().marked_per_viewer = true;

@@ -361,6 +361,7 @@ impl EngineTask {
             keeps: self.outputs.disk.is_some(),
             cdn_bps,
             marked_per_viewer: proxy.is_marked,
+            cannot_sample: proxy.cannot_sample,
         };
         let report = convert::report_out(&report);
         self.outputs.reports.send_replace(report);

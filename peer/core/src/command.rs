@@ -125,6 +125,9 @@ pub enum Publication {
     Header(Arc<Statement>),
     /// A verified descriptor ([`Statement::Object`]).
     Listed(Arc<Statement>),
+    /// A verified descriptor about a track that the peer does not receive. It shows a player that has left
+    /// the track whether its CDN has the signed bytes.
+    Overheard(Arc<Statement>),
     /// A verified chunk of a listed object.
     Chunk {
         /// The object.

@@ -189,11 +189,6 @@ impl Object {
         self.missing_chunks().filter(move |it| self.claims[*it as usize] == claim)
     }
 
-    /// Returns whether a neighbour has said that it does not have a chunk yet.
-    pub(crate) fn is_lacked_by(&self, peer: PeerId, chunk: u32) -> bool {
-        matches!(self.offers.get(&peer), Some(offer @ Offer::Chunks(_)) if !offer.has(chunk))
-    }
-
     /// Frees the missing chunks with this claim for other sources.
     pub(crate) fn release(&mut self, claim: Claim) {
         let missing = self.claims.iter_mut().zip(&self.chunks).filter(|(_, it)| it.is_none());

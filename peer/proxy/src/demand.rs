@@ -155,6 +155,15 @@ impl Demand {
         self.playheads.iter().filter(move |(name, it)| !it.is_left(now) && is_active(*name))
     }
 
+    /// Returns whether another player is loading a better rendition. Behind live, only one of each kind is shared.
+    pub(crate) fn is_preview(&self, position: &Position, now: Duration) -> bool {
+        self.playheads.values().any(|Playhead { last, requested_at, .. }| {
+            last.kind == position.kind
+                && last.bandwidth_bps > position.bandwidth_bps
+                && now < *requested_at + last.target * 3 / 2
+        })
+    }
+
     /// Returns the playlists whose live media are of use, or `None` if there is no player. Until it
     /// requests media, these are the ones that it reloads.
     pub(crate) fn wanted(&self, now: Duration) -> Option<Vec<&String>> {

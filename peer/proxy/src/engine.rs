@@ -12,11 +12,11 @@ use crate::config::{ProxyConfig, Source};
 use crate::credentials::Credentials;
 use crate::event::{CallId, DownloadEnd, DownloadId, Event, RequestId};
 use crate::jobs::{CdnCheck, Download, Exchange};
+use crate::matcher::Matcher;
 use crate::presence::Presence;
 use crate::reception::Reception;
 use crate::state::State;
 use crate::store::Store;
-use crate::urls::Urls;
 
 /// Makes all decisions about a player's requests.
 #[derive(Debug)]
@@ -129,7 +129,7 @@ impl ProxyEngine {
             self.state.set_source(origin);
         }
         for kind in [TrackKind::Variant, TrackKind::Audio, TrackKind::Video, TrackKind::Subtitles] {
-            self.state.matcher(kind).urls = Urls::ignoring(viewer_address_parts);
+            self.state.matcher(kind).ignore(viewer_address_parts);
         }
     }
 
@@ -184,7 +184,7 @@ impl ProxyEngine {
             fastest_bps: state.rate.fastest_bps,
             latency: state.player.demand.played(now).map(|(_, playhead)| playhead.latency).max(),
             is_marked: state.is_marked(),
-            cannot_sample: false,
+            cannot_sample: state.matchers.values().any(Matcher::cannot_sample),
         }
     }
 

@@ -6,6 +6,9 @@
 //! the signed bytes from its own CDN, which also shows how its URLs differ. That evidence holds until
 //! the next discontinuity, so ads are never sampled.
 //!
+//! Other bytes before that proof may be a watermark, an ad or a regional programme. They raise a [`Doubt`],
+//! which ends when the evidence changes.
+//!
 //! Each kind of track needs its own matcher: equal audio says nothing about the video.
 
 use std::cmp::Ordering;
@@ -15,10 +18,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 use espalier_media::{ByteRange, Descriptor, ObjectKey, ObjectKind};
 
-use crate::urls::{Difference, Field, Urls, by_analogy};
+use crate::urls::{Difference, Field, Urls, by_analogy, server};
 
 /// How many equal segments a viewer with credentials needs. A/B watermarks agree in every second one.
 const PROOFS: u32 = 6;
+/// Each strike of a doubt asks for as many more, up to so many strikes.
+const MAX_STRIKES: u32 = 4;
+/// A viewer that has left the tree gets no evidence. It tries again after so many requests for each strike.
+const DOUBTED_REQUESTS: u32 = 30;
+/// For how many tracks the evidence is kept. A second player may show a preview.
+const MAX_PAIRS: usize = 2;
 /// How many responses are kept until their objects are signed, and how many bytes beside the newest.
 const MAX_EVIDENCE: (usize, usize) = (8, 24 << 20);
 /// Dates within the first of these times are equal. Up to the second they may have drifted.
@@ -72,14 +81,25 @@ struct Pair {
     is_redirected: bool,
 }
 
+/// The viewer has got bytes of its own under the channel's names, before it had proved that it gets the same.
+#[derive(Debug)]
+struct Doubt {
+    /// The last such request.
+    request: Requested,
+    /// How often these bytes have come back. A watermark keeps doing that, but an ad comes once.
+    strikes: u32,
+    /// For how many more requests the viewer counts as marked.
+    requests_left: u32,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Matcher {
-    pub(crate) urls: Urls,
-    /// Whether the viewer gets bytes of its own under the channel's names.
-    is_marked: bool,
+    urls: Urls,
+    doubt: Option<Doubt>,
     /// Set if the CDN ignores `Range`, so that no samples can be taken.
     pub(crate) lacks_ranges: bool,
-    pair: Option<Pair>,
+    /// The latest one is last.
+    pairs: Vec<Pair>,
     proofs: u32,
     was_proven: bool,
     evidence: Vec<Evidence>,
@@ -88,13 +108,39 @@ pub(crate) struct Matcher {
 }
 
 impl Matcher {
+    /// Returns whether the viewer gets bytes of its own under the channel's names.
     pub(crate) fn is_marked(&self) -> bool {
-        self.is_marked
+        self.doubt.as_ref().is_some_and(|doubt| doubt.requests_left > 0)
+    }
+
+    /// Returns whether the viewer gets the signed bytes, but cannot share them for want of samples.
+    pub(crate) fn cannot_sample(&self) -> bool {
+        self.lacks_ranges && self.pairs.last().is_some_and(|pair| !pair.fields.is_empty())
+    }
+
+    /// Sets the policy's `viewer_address_parts`. Evidence about other parts is outdated.
+    pub(crate) fn ignore(&mut self, expressions: &[String]) {
+        let before = std::mem::replace(&mut self.urls, Urls::ignoring(expressions));
+        self.pairs.retain(|_| before.ignores_the_same(&self.urls));
+    }
+
+    /// Learns from each request, also from one that the tree has no use for, whether a doubt is outdated.
+    pub(crate) fn requested(&mut self, request: &Requested) {
+        let is_over = |doubt: &mut Doubt| {
+            doubt.strikes == 1 && doubt.request.discontinuity != request.discontinuity
+        };
+        self.doubt.take_if(is_over);
+        if let Some(Doubt { request: Requested { url, .. }, strikes, requests_left }) =
+            &mut self.doubt
+        {
+            let is_alike = *strikes > 1 || by_analogy(&request.url, url, url).is_some();
+            *requests_left = if is_alike { requests_left.saturating_sub(1) } else { 0 };
+        }
     }
 
     pub(crate) fn decide(&mut self, request: &Requested, track: &Objects) -> Verdict {
         let objects = current(track);
-        if self.is_marked {
+        if self.is_marked() {
             return Verdict::Cdn(None);
         }
         let Some(object) = self.find(request, objects, false) else {
@@ -109,8 +155,11 @@ impl Matcher {
         }
         let is_exact = self.urls.differences(&request.url, &object.uri).is_empty();
         let is_plain = is_exact && !request.has_credentials;
-        let can_sample =
-            !self.lacks_ranges && !self.pair.as_ref().is_some_and(|it| it.is_redirected);
+        let can_sample = !self.lacks_ranges
+            && !self
+                .pair_for(request, &object)
+                .or(self.pairs.last())
+                .is_some_and(|pair| pair.is_redirected);
         // Two more requests for each part would cost more than they save.
         let needs_no_sample = is_exact && (is_plain || !can_sample || key.track.is_parts());
         if object.is_unread || !(is_plain || self.is_proven(request, &object)) {
@@ -158,24 +207,27 @@ impl Matcher {
 
     /// Records whether a sample agreed with its object.
     pub(crate) fn sampled(&mut self, request: Requested, object: Arc<Descriptor>, is_equal: bool) {
-        self.pair = self.pair.take().filter(|_| is_equal).map(|it| Pair { request, object, ..it });
+        let pair =
+            self.pairs.extract_if(.., |pair| pair.object.key.track == object.key.track).last();
+        self.pairs.extend(pair.map(|pair| Pair { request, object, ..pair }));
+        self.pairs.retain(|_| is_equal);
     }
 
     /// Returns the URL at which the player would request an object, if the evidence shows it.
     pub(crate) fn own_url(&self, uri: &str) -> Option<String> {
-        let pair = self.pair.as_ref().filter(|it| !it.is_redirected)?;
+        let pair = self.pairs.last().filter(|pair| !pair.is_redirected)?;
         by_analogy(uri, &pair.object.uri, &pair.request.url)
     }
 
     /// Returns the last URL that had signed bytes without a redirect.
     pub(crate) fn proven_url(&self) -> Option<&str> {
-        self.pair.as_ref().filter(|it| !it.is_redirected).map(|it| it.request.url.as_str())
+        self.pairs.last().filter(|pair| !pair.is_redirected).map(|pair| pair.request.url.as_str())
     }
 
     /// Returns the pair, unless a discontinuity or a change of rendition lies in between.
     fn pair_for(&self, request: &Requested, object: &Descriptor) -> Option<&Pair> {
         let run = |it: &Descriptor| (it.key.track, it.key.epoch, it.discontinuity_sequence);
-        let pair = self.pair.as_ref().filter(|it| run(&it.object) == run(object));
+        let pair = self.pairs.iter().find(|pair| run(&pair.object) == run(object));
         pair.filter(|it| it.request.discontinuity == request.discontinuity)
     }
 
@@ -212,7 +264,7 @@ impl Matcher {
         let Some(newest) = objects.last() else { return Verdict::Cdn(None) };
         let order = self.order(request, newest, &self.changes(newest, objects));
         let is_plain =
-            !request.has_credentials && self.pair.as_ref().is_none_or(|it| it.fields.is_empty());
+            !request.has_credentials && self.pairs.last().is_none_or(|pair| pair.fields.is_empty());
         if order.is_lt() {
             Verdict::Past
         } else if order.is_gt()
@@ -258,8 +310,8 @@ impl Matcher {
     /// Returns how the newest names differ from each other. There is nothing to learn from them unless
     /// the player follows them.
     fn changes(&self, newest: &Descriptor, objects: &Objects) -> Vec<Difference> {
-        let had = [self.last, self.pair.as_ref().map(|pair| pair.object.key)];
-        let is_followed = had.iter().flatten().any(|key| {
+        let mut had = self.pairs.iter().map(|pair| pair.object.key).chain(self.last);
+        let is_followed = had.any(|key| {
             (key.track, key.epoch) == (newest.key.track, newest.key.epoch)
                 && newest.key.sequence.saturating_sub(key.sequence) < FOLLOWED
         });
@@ -276,7 +328,7 @@ impl Matcher {
     fn is_proven(&self, request: &Requested, object: &Descriptor) -> bool {
         self.pair_for(request, object).is_some_and(|pair| {
             let has_own_urls = pair.fields.keys().any(|it| *it != Field::Host);
-            self.proofs >= PROOFS || !(has_own_urls || request.has_credentials)
+            self.proofs >= self.needed_proofs() || !(has_own_urls || request.has_credentials)
         })
     }
 
@@ -297,11 +349,30 @@ impl Matcher {
             };
             fields.insert(field, is_fixed.then_some(own));
         }
-        if self.pair.as_ref().is_none_or(|it| it.object.key.sequence != object.key.sequence) {
+        if self.pairs.iter().all(|pair| pair.object.key.sequence != object.key.sequence) {
             self.proofs += 1;
         }
-        self.was_proven |= self.proofs >= PROOFS;
-        self.pair = Some(Pair { request, object, fields, is_redirected });
+        // Another CDN may support ranges.
+        self.lacks_ranges &=
+            self.pairs.last().is_none_or(|pair| server(&pair.request.url) == server(&request.url));
+        let is_proven = self.proofs >= self.needed_proofs();
+        self.was_proven |= is_proven;
+        self.doubt.take_if(|_| is_proven || fields.is_empty() && !request.has_credentials);
+        self.pairs.retain(|pair| pair.object.key.track != object.key.track);
+        self.pairs.drain(..self.pairs.len().saturating_sub(MAX_PAIRS - 1));
+        self.pairs.push(Pair { request, object, fields, is_redirected });
+    }
+
+    fn needed_proofs(&self) -> u32 {
+        PROOFS * (1 + self.doubt.as_ref().map_or(0, |doubt| doubt.strikes.min(MAX_STRIKES)))
+    }
+
+    fn raise_doubt(&mut self, request: &Requested) {
+        let has_come_back = self.proofs > 0 || !self.is_marked();
+        let strikes =
+            self.doubt.as_ref().map_or(1, |doubt| doubt.strikes + u32::from(has_come_back));
+        let requests_left = DOUBTED_REQUESTS.saturating_mul(strikes);
+        self.doubt = Some(Doubt { request: request.clone(), strikes, requests_left });
     }
 
     /// Handles a response that equals no object. Returns whether its object is signed.
@@ -314,8 +385,11 @@ impl Matcher {
             let differences = self.urls.differences(&request.url, &object.uri);
             let is_known =
                 request.has_credentials || differences.iter().any(|it| it.field != Field::Host);
-            self.is_marked |= is_known && !self.was_proven;
-            (self.pair, self.proofs) = (None, 0);
+            if is_known && !self.was_proven {
+                self.raise_doubt(request);
+            }
+            self.pairs.clear();
+            self.proofs = 0;
         }
         true
     }

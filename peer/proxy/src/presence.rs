@@ -93,6 +93,11 @@ impl Presence {
         self.missed = None;
     }
 
+    /// Records that the player's CDN has sent it the signed bytes, so that the tree is of use again.
+    pub(crate) fn proved(&mut self) {
+        (self.missed, self.useless_until) = (None, None);
+    }
+
     /// Returns whether the player has lately requested media.
     #[must_use]
     pub fn is_playing(&self, now: Duration) -> bool {

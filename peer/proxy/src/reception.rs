@@ -93,7 +93,7 @@ fn wanted_tracks(state: &mut State) -> Option<BTreeSet<String>> {
     let now = state.now;
     // An app ends its session instead.
     let is_out =
-        state.is_marked() || !state.config.is_app() && state.player.presence.is_useless(now);
+        state.cannot_share() || !state.config.is_app() && state.player.presence.is_useless(now);
     let needed: Vec<_> = state.playlists.fallback.needed(now).collect();
     let wanted = state.player.demand.wanted(now).or((!needed.is_empty()).then(Vec::new))?;
     let names = wanted.into_iter().chain(needed).filter(|_| !is_out);

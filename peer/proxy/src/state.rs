@@ -70,6 +70,8 @@ pub(crate) struct Playlists {
 pub(crate) struct Player {
     pub(crate) demand: Demand,
     pub(crate) presence: Presence,
+    /// The parameters that it adds to its URLs, apart from its own state. They may be a token.
+    pub(crate) query: String,
     /// The number of requests so far.
     pub(crate) requests: u64,
     /// The buffer that an app has reported, and when.
@@ -190,6 +192,11 @@ impl State {
     /// Returns whether the CDN gives this viewer bytes of its own, as with forensic watermarks.
     pub(crate) fn is_marked(&self) -> bool {
         self.matchers.values().any(Matcher::is_marked)
+    }
+
+    /// Returns whether the viewer's bytes cannot come from the tree, as far as the evidence shows.
+    pub(crate) fn cannot_share(&self) -> bool {
+        self.matchers.values().any(|matcher| matcher.is_marked() || matcher.cannot_sample())
     }
 
     /// Returns how far the player is behind live, if there is one.

@@ -2,7 +2,7 @@
 //!
 //! The relay engine also decides which bytes are evicted.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
@@ -18,6 +18,7 @@ use crate::command::CompletedObject;
 
 /// How many objects of a track are kept.
 const MAX_OBJECTS: usize = 512;
+const MAX_OVERHEARD: usize = 64;
 
 /// The publications of one relay engine.
 #[derive(Debug, Default)]
@@ -27,6 +28,8 @@ pub struct Store {
     pub(crate) master: Option<Arc<MasterHeader>>,
     headers: BTreeMap<TrackIndex, TrackHeader>,
     tracks: BTreeMap<TrackIndex, BTreeMap<ObjectKey, Object>>,
+    /// The newest descriptors of the tracks that the relay engine does not receive.
+    overheard: BTreeMap<TrackIndex, VecDeque<Arc<Descriptor>>>,
     /// The tracks whose descriptors are overdue.
     bypassed: BTreeSet<TrackName>,
     /// The tracks whose newest object the engine has evicted, as it does when it leaves them.
@@ -46,6 +49,8 @@ pub(crate) struct Object {
     pub(crate) chunks: BTreeMap<ChunkIndex, Bytes>,
     /// Whether the engine has given it up.
     pub(crate) is_lost: bool,
+    /// Whether its download has failed, and nothing has arrived since.
+    pub(crate) has_failed: bool,
     pub(crate) listed_at: Duration,
     first_chunk_at: Option<Duration>,
 }
@@ -69,10 +74,13 @@ impl Store {
                 Statement::Object(descriptor) => self.list(descriptor.clone(), now),
                 Statement::Track(header) => drop(self.headers.insert(header.track, header.clone())),
             },
+            Publication::Overheard(statement) => {
+                statement.as_object().into_iter().for_each(|object| self.overhear(object));
+            }
             Publication::Chunk { object, index, bytes } => self.change(object, |object| {
                 object.first_chunk_at.get_or_insert(now);
                 object.chunks.insert(index, bytes);
-                object.is_lost = false;
+                (object.is_lost, object.has_failed) = (false, false);
             }),
             Publication::Complete { object, from, .. } => return self.complete(object, from, now),
             Publication::Lost { object } => self.lose(object),
@@ -117,16 +125,18 @@ impl Store {
             objects.iter().filter(|object| object.length > 0 && object.length == body.len() as u64);
         let equal = alike.filter(|object| {
             let mut start = 0;
-            let is_signed =
-                self.pieces(object.key).iter().map(|piece| &piece.descriptor).all(|piece| {
-                    (0..piece.chunk_count()).map(ChunkIndex).all(|index| {
-                        let range = start..start + piece.chunk_len(index).unwrap_or(0);
-                        start = range.end;
-                        let known = hashes.entry((range.start, range.end));
-                        let hash = known.or_insert_with(|| body.get(range).map(chunk_hash));
-                        hash.as_ref() == piece.chunk_hashes.get(index)
-                    })
-                });
+            let parts = self.pieces(object.key).into_iter().map(|piece| &piece.descriptor);
+            let pieces: Vec<_> =
+                if object.key.is_played() { vec![*object] } else { parts.collect() };
+            let is_signed = pieces.into_iter().all(|piece| {
+                (0..piece.chunk_count()).map(ChunkIndex).all(|index| {
+                    let range = start..start + piece.chunk_len(index).unwrap_or(0);
+                    start = range.end;
+                    let known = hashes.entry((range.start, range.end));
+                    let hash = known.or_insert_with(|| body.get(range).map(chunk_hash));
+                    hash.as_ref() == piece.chunk_hashes.get(index)
+                })
+            });
             is_signed && start == body.len()
         });
         equal.cloned().collect()
@@ -228,6 +238,25 @@ impl Store {
         }
     }
 
+    /// Records that the CDN has not sent an object to the relay engine.
+    pub(crate) fn fail(&mut self, key: ObjectKey) {
+        self.change(key, |object| object.has_failed = true);
+    }
+
+    fn overhear(&mut self, object: &Descriptor) {
+        let known = self.overheard.entry(object.key.track).or_default();
+        if object.key.is_played() && known.back().is_none_or(|last| last.key < object.key) {
+            known.push_back(Arc::new(object.clone()));
+            known.drain(..known.len().saturating_sub(MAX_OVERHEARD));
+        }
+    }
+
+    /// Returns the newest descriptors of one kind about a track that the relay engine does not receive.
+    pub(crate) fn overheard(&self, track: TrackIndex, kind: ObjectKind) -> Vec<Arc<Descriptor>> {
+        let form = if kind == ObjectKind::Part { track.parts() } else { track };
+        self.overheard.get(&form).into_iter().flatten().cloned().collect()
+    }
+
     fn lose(&mut self, key: ObjectKey) {
         self.change(key, |it| (it.chunks, it.is_lost) = (BTreeMap::new(), true));
     }
@@ -244,6 +273,7 @@ impl Store {
     fn list(&mut self, mut descriptor: Descriptor, now: Duration) {
         let key = descriptor.key;
         self.left.remove(&key.track);
+        self.overheard.remove(&key.track);
         if key.track.is_parts() && key.kind == ObjectKind::Segment && !descriptor.is_unread {
             self.assemble(&mut descriptor);
         }
@@ -255,6 +285,7 @@ impl Store {
             descriptor: Arc::new(descriptor),
             chunks: BTreeMap::new(),
             is_lost: false,
+            has_failed: false,
             listed_at: now,
             first_chunk_at: None,
         });

@@ -2,5 +2,6 @@
 //! audience simulator with relay engines and drawn streams.
 
 mod catalogue;
+mod conformance;
 mod demand;
 mod vectors;

@@ -62,6 +62,10 @@ impl Urls {
         Self { ignored, ..Self::default() }
     }
 
+    pub(crate) fn ignores_the_same(&self, other: &Self) -> bool {
+        self.ignored.iter().map(Regex::as_str).eq(other.ignored.iter().map(Regex::as_str))
+    }
+
     pub(crate) fn differences(&self, own: &str, other: &str) -> Vec<Difference> {
         let (ours, theirs) = (self.fields(own), self.fields(other));
         let all = ours.keys().chain(theirs.keys().filter(|it| !ours.contains_key(it)));

@@ -498,7 +498,7 @@ pub struct Report {
     #[prost(bool, tag = "16")]
     pub cdn_ignores_ranges: bool,
     /// The viewer's CDN has given it other bytes than the signed ones under the same name, as with a forensic watermark.
-    /// The viewer says so in its last report, and leaves.
+    /// The viewer receives nothing while it says so. Pages and apps say it in their last report, and leave.
     #[prost(bool, tag = "17")]
     pub marked_per_viewer: bool,
     /// Whether the peer follows `Assignment.mesh`. Peers before 0.5.0 do not.
@@ -520,6 +520,10 @@ pub struct Report {
     /// Whether the peer keeps that track on disk, and so serves any position.
     #[prost(bool, tag = "23")]
     pub keeps: bool,
+    /// The viewer gets the signed bytes under URLs of its own, but cannot share them: its CDN ignores `Range`, so it cannot
+    /// sample the segments.
+    #[prost(bool, tag = "24")]
+    pub cannot_sample: bool,
 }
 /// Consecutive segments of a track, by their sequence numbers.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4585,7 +4589,7 @@ pub struct Audience {
     #[prost(bool, tag = "12")]
     pub partial: bool,
     /// Whether viewers have left in the last ten minutes because the CDN gives each of them its own bytes, as with a
-    /// forensic watermark. While other peers remain, at least two must have reported that.
+    /// forensic watermark. While other peers remain, at least two must have reported that, and not taken it back.
     #[prost(bool, tag = "13")]
     pub marked_per_viewer: bool,
     /// The viewers whom the channel's owner sees on its player page or at its web server, whether or not they are peers.
@@ -4596,6 +4600,10 @@ pub struct Audience {
     pub shifted_bytes_from_cdn: u64,
     #[prost(uint64, tag = "16")]
     pub shifted_bytes_from_peers: u64,
+    /// Whether viewers could not share in the last ten minutes, because each has URLs of its own at a CDN that ignores `Range`.
+    /// The policy's `viewer_address_parts` can name the parts that differ. The same number of reports is needed as for marks.
+    #[prost(bool, tag = "17")]
+    pub cannot_sample: bool,
 }
 /// Statistics about the peers of a channel. Each peer counts once, however many trees it is in.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -57,7 +57,8 @@ async fn an_old_segment_is_read_once_and_only_when_two_viewers_want_it() {
     }
     let mut follower = open(8, 3);
     assert!(follower.take(24).await.iter().all(|(number, it)| it.is_unread == (*number < 8)));
-    for (number, segment) in leader.take(18).await {
+    // Nobody has saved anything yet, so the archive hashes only 16 segments in advance.
+    for (number, segment) in leader.take(14).await {
         let bytes = live.segment_bytes(number);
         segment
             .verify_chunk(ChunkIndex(0), bytes.chunks(espalier_media::CHUNK_SIZE).next().unwrap())
@@ -66,7 +67,7 @@ async fn an_old_segment_is_read_once_and_only_when_two_viewers_want_it() {
     for number in 0..188 {
         assert_eq!(
             origin.hits(&live.segment_path(number)),
-            usize::from((8..26).contains(&number)),
+            usize::from((8..24).contains(&number)),
             "{number}"
         );
     }

@@ -2,10 +2,10 @@
 
 use std::io::Write as _;
 use std::process::ExitCode;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use clap::Parser;
-use espalier_peer_network::draws::Draw;
+use espalier_peer_network::draws::{Draw, Property};
 
 /// Runs drawn CDNs, streams and viewers with and without Espalier, and prints what is worse with it
 #[derive(Parser)]
@@ -17,12 +17,16 @@ struct Arguments {
     /// The first seed
     #[arg(long, default_value_t = 1)]
     first: u32,
+    /// Succeeds if at most so many draws in a thousand are later, dearer or less shared. A wrong answer always fails
+    #[arg(long, default_value_t = 0, value_name = "PER_MILLE")]
+    tolerate: u64,
 }
 
 fn main() -> std::io::Result<ExitCode> {
-    let Arguments { seeds, first } = Arguments::parse();
+    let Arguments { seeds, first, tolerate } = Arguments::parse();
     let next = AtomicU64::new(0);
     let failed = AtomicU64::new(0);
+    let was_wrong = AtomicBool::new(false);
     let work = || -> std::io::Result<()> {
         let numbers = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
         for number in numbers.take_while(|number| *number < seeds) {
@@ -33,6 +37,9 @@ fn main() -> std::io::Result<ExitCode> {
                 failed.fetch_add(1, Ordering::Relaxed);
                 writeln!(out, "seed {}: {draw}", draw.seed)?;
             }
+            let is_wrong =
+                violations.iter().any(|violation| violation.property == Property::SameAnswers);
+            was_wrong.fetch_or(is_wrong, Ordering::Relaxed);
             violations.iter().try_for_each(|violation| writeln!(out, "    {violation}"))?;
             if (number + 1) % 500 == 0 {
                 writeln!(std::io::stderr(), "{} of {seeds} draws", number + 1)?;
@@ -47,5 +54,6 @@ fn main() -> std::io::Result<ExitCode> {
     })?;
     let failed = failed.into_inner();
     writeln!(std::io::stdout(), "{failed} of {seeds} draws violate a property")?;
-    Ok(if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let passes = !was_wrong.into_inner() && failed * 1_000 <= tolerate.saturating_mul(seeds);
+    Ok(if passes { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

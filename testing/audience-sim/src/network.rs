@@ -261,6 +261,7 @@ impl Network {
         let listed = match &publication {
             Publication::Listed(statement) => statement.as_object().map(|object| object.key),
             Publication::Header(_)
+            | Publication::Overheard(_)
             | Publication::Chunk { .. }
             | Publication::Complete { .. }
             | Publication::Bypass { .. }

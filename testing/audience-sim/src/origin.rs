@@ -357,11 +357,13 @@ impl Origin {
 
     /// Returns what a feed at a place sends. All old segments count as hashed.
     pub(crate) fn around(&self, place: &Place) -> Vec<FeedEvent> {
-        let numbers = place.sequence.saturating_sub(Place::BEHIND)..place.sequence + Place::AHEAD;
+        let named = ObjectKey::from_file_name(place.track, &place.file);
+        let sequence = named.map_or(place.sequence, |(key, _)| key.sequence);
+        let numbers = sequence.saturating_sub(Place::BEHIND)..sequence + Place::AHEAD;
         let descriptors =
             self.signed.range(numbers).map(|(_, signed)| signed.1[place.track.0 as usize].clone());
         let statements = self.headers().into_iter().chain(descriptors).map(FeedEvent::Statement);
-        let located = FeedEvent::Located(self.segment(place.track.0, place.sequence));
+        let located = FeedEvent::Located(self.segment(place.track.0, sequence));
         core::iter::once(located).chain(statements).collect()
     }
 

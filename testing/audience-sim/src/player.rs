@@ -37,7 +37,7 @@ pub struct Player {
 impl Player {
     pub(crate) fn take(&mut self, publication: Publication, origin: &Origin, now: Duration) {
         match publication {
-            Publication::Header(_) => {}
+            Publication::Header(_) | Publication::Overheard(_) => {}
             Publication::Evicted { object } => {
                 self.chunks.remove(&object);
                 self.whole.remove(&object);

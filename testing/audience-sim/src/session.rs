@@ -35,6 +35,7 @@ impl Network {
             backlogged_ms,
             backlogged_bytes,
             marked_per_viewer: own.is_marked,
+            cannot_sample: own.cannot_sample,
             ..PeerReport::default()
         }
     }

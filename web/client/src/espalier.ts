@@ -45,6 +45,7 @@ export class Espalier {
   /** The counters of the sessions that have ended. */
   private readonly past = noCounts();
   /** Bytes that the player has read by itself, and how many of them were reported to nodes. */
+  private findings = { markedPerViewer: false, cannotSample: false };
   private readonly plain = { read: 0, told: 0 };
 
   private options: EspalierOptions;
@@ -82,6 +83,7 @@ export class Espalier {
         forGood: this.leave,
         forNow: this.pause,
         plain: this.plainSince(),
+        findings: () => this.findings,
       });
     if (this.hasPlayer) this.followPlayer();
   }
@@ -297,9 +299,17 @@ export class Espalier {
 
   /** Tells the node that the CDN gives this viewer bytes of its own, and leaves the tree for good. */
   closeAsMarked(): void {
-    this.running?.report(true);
+    this.setFindings(true, false);
     this.leave("the stream is marked per viewer");
     this.close();
+  }
+
+  /** @internal Sets why the viewer cannot share. The node hears of a change at once, because it may leave. */
+  setFindings(markedPerViewer: boolean, cannotSample: boolean): void {
+    const before = this.findings;
+    this.findings = { markedPerViewer, cannotSample };
+    if (before.markedPerViewer !== markedPerViewer || before.cannotSample !== cannotSample)
+      this.running?.report();
   }
 
   /** Leaves the tree for good, and frees everything. To return, create another viewer. */

@@ -3,6 +3,7 @@ import { expect, test, vi } from "vitest";
 import { Screen } from "../src/any/screen.js";
 import { wordsFor } from "../src/any/words.js";
 import { mistakeIn } from "../src/options.js";
+import { readExamples, readSamples } from "../src/players/requests.js";
 import { Samples } from "../src/players/samples.js";
 import { Tracks } from "../src/players/tracks.js";
 import { Urls } from "../src/players/urls.js";
@@ -20,10 +21,15 @@ test("a segment's track is the one with the most similar URLs", async () => {
     ...["v0", "v1"].map((name) => ({ name, uri: `${CDN}/${name}.m3u8` })),
     { name: "a0", uri: `${CDN}/x.mpd#representation=a&${example(1)}&${example(2)}` },
   ];
-  const tracks = new Tracks(new Urls(), () => [], request);
+  const context: any = { commands: [], viewer: { descriptors: () => [] } };
+  const tracks = new Tracks(context, new Urls());
   tracks.master = { tracks: all } as any;
   const of = async (url: string) => {
-    const found = await tracks.search(url);
+    while (tracks.searches(url)) {
+      const [, track] = context.commands.pop();
+      tracks.listed(track, await readExamples(track.uri, request));
+    }
+    const found = tracks.known(url);
     return found && [found.track.name, found.isExact];
   };
   expect(await of(`${CDN}/v1seg10.ts`)).toEqual(["v1", true]);
@@ -47,10 +53,10 @@ test.each([
     const [from, to] = headers.Range.match(/\d+/g).map(Number);
     return new Response(own.slice(from, to + 1), { status });
   };
-  const samples = new Samples({ length: 9_000 }, { send });
+  const samples = new Samples(9_000, false);
   expect(samples.confirm(new ArrayBuffer(9_000))).toBe(false);
-  await samples.done;
-  expect([samples.confirm(new ArrayBuffer(9_000)), samples.lacksRanges]).toEqual([
+  samples.bytes = await readSamples({ send }, samples.ranges, new AbortController().signal);
+  expect([samples.confirm(new ArrayBuffer(9_000)), !samples.bytes]).toEqual([
     isSame,
     status === 200,
   ]);
@@ -96,6 +102,35 @@ test("a video that plays on outside the document, in picture-in-picture, stays t
     return screen.live;
   });
   expect(shown).toEqual([video, video, undefined]);
+});
+
+test("a live stream is preferred to a wider film whose duration was corrected", () => {
+  class Video {
+    isConnected = true;
+    readyState = 4;
+    duration = 60;
+    played = [];
+    constructor(
+      readonly currentSrc: string,
+      readonly clientWidth: number,
+    ) {}
+  }
+  vi.useFakeTimers();
+  const [film, stream, screen] = [
+    new Video("blob:film", 400),
+    new Video("blob:live", 300),
+    new Screen(),
+  ];
+  vi.stubGlobal("HTMLMediaElement", Video);
+  vi.stubGlobal("document", { querySelectorAll: () => [film, stream] });
+  for (let look = 0; look < 3; look++) {
+    screen.look();
+    film.duration = 61;
+    stream.duration += 4;
+    vi.advanceTimersByTime(4_000);
+  }
+  vi.useRealTimers();
+  expect(screen.live).toBe(stream);
 });
 
 test("a radio outside the document is found, and the getter is restored", () => {

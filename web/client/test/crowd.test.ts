@@ -15,7 +15,7 @@ async function newcomer(answer: object) {
 test.each([{}, { origin_full: false }])("nothing waits if the node answers %o", async (answer) => {
   const { supply, join } = await newcomer(answer);
   expect(join).not.toHaveBeenCalled();
-  expect(supply.awaits(undefined)).toBe(false);
+  expect(supply.proxy.awaits(undefined)).toBe(false);
 });
 
 test.each([true, false])(
@@ -27,7 +27,8 @@ test.each([true, false])(
     (supply.viewer as any).options.onJoined();
     const types = new Set<string>();
     const request = { url: urlOf(36), deadline: () => 0, send: cdn.bind(0, urlOf(36)) };
-    supply.hold(
+    supply.deliver(
+      undefined,
       request,
       ({ type }) => types.add(type),
       ({ tracks }) => tracks[0],
@@ -36,7 +37,7 @@ test.each([true, false])(
     if (arrives) hold(sign(36));
     await pass(5_200);
     expect([...types]).toEqual(arrives ? ["wait", "bytes", "end"] : ["wait", "cdn"]);
-    expect(supply.awaits(undefined)).toBe(arrives);
+    expect(supply.proxy.awaits(undefined)).toBe(arrives);
   },
 );
 
@@ -47,7 +48,7 @@ test("a late segment stays with the engine until the session is lost", async () 
   const { replies } = ask(urlOf(35, 1), { buffer: 0 });
   await pass(12_000);
   expect([replies, received()]).toEqual([[], "v1"]);
-  expect(supply.use.isNeeded(performance.now(), true)).toBe(true);
+  expect(supply.proxy.use.isNeeded(performance.now(), true)).toBe(true);
   session.mockReturnValue(false);
   await pass(100);
   expect(replies).toEqual([{ type: "cdn" }]);

@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { Matcher } from "../src/players/matcher.js";
-import { Urls } from "../src/players/urls.js";
+import { leadsElsewhere, Urls } from "../src/players/urls.js";
 
 const file = new URL("../../../proto/vectors/matcher.json", import.meta.url);
 const { cases } = JSON.parse(readFileSync(file, "utf8"));
@@ -46,6 +46,7 @@ test.each(Object.entries<any[]>(cases))("%s", (_, steps) => {
         marked: () => check(matcher.isMarked).toBe(step.expect),
         own_url: () => check(matcher.ownUrl(request.url)).toBe(filled(step.expect, n)),
         match() {
+          matcher.requested(request);
           const { verdict, object } = matcher.match(request, track);
           check(`${verdict} ${object?.key.sequence ?? ""}`.trim()).toBe(step.expect);
         },
@@ -53,4 +54,10 @@ test.each(Object.entries<any[]>(cases))("%s", (_, steps) => {
       actions[step.do]!();
       matcher.weigh(track);
     }
+});
+
+test("a redirect leads elsewhere unless it keeps the path", () => {
+  const leads = (to: string) => leadsElsewhere("https://cdn.example/live/1.ts?token=a", to);
+  expect(leads("https://edge.example/7/live/1.ts?token=b")).toBe(false);
+  expect(leads("https://cdn.example/ads/1.ts?token=a")).toBe(true);
 });

@@ -135,7 +135,7 @@ test("the viewer receives live for a player 30 s behind, but not after a rewind 
     ask(urlOf(sequence));
     await pass(5_000);
     seen.push(received());
-    expect(supply.use.isNeeded(performance.now(), true)).toBe(true);
+    expect(supply.proxy.use.isNeeded(performance.now(), true)).toBe(true);
   }
   expect(seen).toEqual(["v0", "v0", "v0", "*none", "*none", "*none", "v0"]);
 });
@@ -166,7 +166,7 @@ test("after steering, samples confirm each segment, and the engine uses the play
   const { ask, sign, hold, supply, cdn, engineFetches } = tree();
   const other = (sequence: number) => urlOf(sequence).replace("cdn.", "other.");
   ask(other(35)).fetched(bytesOf(35).buffer, 10, false);
-  await vi.waitUntil(() => supply.use.hasTaken);
+  await vi.waitUntil(() => supply.proxy.use.hasTaken);
   hold(sign(36));
   const { replies } = ask(other(36));
   await pass(100);
@@ -175,14 +175,14 @@ test("after steering, samples confirm each segment, and the engine uses the play
   expect(cdn.mock.calls.map(([url]) => url)).toEqual([36, 36, 37].map(other));
 });
 
-test("a viewer with a cookie and bytes of its own gets nothing from the tree, and leaves", async () => {
+test("a viewer with a cookie and bytes of its own gets nothing from the tree, and says so", async () => {
   const { ask, sign, hold, viewer } = tree();
   hold(sign(36));
   const { replies, fetched } = ask(urlOf(36), { hasCredentials: true });
   await pass(0);
   expect(replies).toEqual([{ type: "cdn" }]);
   fetched(bytesOf(36).fill(0, 70_000, 70_001).buffer, 10, false);
-  await vi.waitFor(() => expect(viewer.closeAsMarked).toHaveBeenCalled());
+  await vi.waitFor(() => expect(viewer.setFindings).toHaveBeenLastCalledWith(true, false));
 });
 
 test("responses from before joining count as proof", async () => {
@@ -193,7 +193,7 @@ test("responses from before joining count as proof", async () => {
     const request = { url: urlOf(sequence), hasCredentials: true };
     supply.fetchedEarly({ kind: "variant" }, request, bytesOf(sequence).buffer, false);
   }
-  await vi.waitUntil(() => supply.use.hasTaken && !supply.has("isProving"));
+  await vi.waitUntil(() => supply.proxy.use.hasTaken && !supply.proxy.has("isProving"));
   const { replies } = ask(urlOf(37), { hasCredentials: true });
   await pass(100);
   expect(replies.map(({ type }) => type)).toEqual(["bytes", "end"]);
@@ -205,14 +205,17 @@ test("a rendition that the budget withholds stays wanted until it is assigned ag
   vi.spyOn(supply.viewer, "statistics").mockReturnValue({ sources } as any);
   measure(FAST);
   ask(urlOf(35, 1)).cancel();
-  expect(supply.reception.isLowered()).toBe(false);
+  expect(supply.proxy.reception.isLowered(performance.now())).toBe(false);
   await pass(4_000);
-  expect(supply.reception.isLowered()).toBe(true);
+  expect(supply.proxy.reception.isLowered(performance.now())).toBe(true);
   ask(urlOf(35)).cancel();
   await pass(0);
-  expect([supply.reception.isLowered(), received()]).toEqual([true, "v0,v1"]);
+  expect([supply.proxy.reception.isLowered(performance.now()), received()]).toEqual([
+    true,
+    "v0,v1",
+  ]);
   sources.push({ track: "v1" });
-  expect(supply.reception.isLowered()).toBe(false);
+  expect(supply.proxy.reception.isLowered(performance.now())).toBe(false);
 });
 
 test("a silence counts from the last chunk, even if that came before the request", async () => {

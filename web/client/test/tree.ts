@@ -34,7 +34,7 @@ export function tree(bitrates = [500_000]) {
     playerFetches: vi.fn(),
     playerSeeks: vi.fn(),
     playerLoaded: vi.fn(),
-    closeAsMarked: vi.fn(),
+    setFindings: vi.fn(),
   };
   for (const name of Object.keys(viewer))
     Object.defineProperty(supply.viewer, name, { get: () => Reflect.get(viewer, name) });
@@ -78,9 +78,9 @@ export function tree(bitrates = [500_000]) {
       send: cdn.bind(0, url),
       ...more,
     };
-    const track = supply.requested(url, undefined, behind) ?? (tracks[0] as any);
+    const track = supply.requested(request, undefined, behind) ?? (tracks[0] as any);
     const take = (reply: any) => reply.type !== "wait" && replies.push(reply);
-    const pending = behind ? supply.hold(request, take) : supply.deliver(track, request, take);
+    const pending = supply.deliver(track, request, take);
     return { ...pending, replies };
   };
   const received = () => viewer.wantTracks.mock.lastCall?.[0].join() ?? "*none";

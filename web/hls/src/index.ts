@@ -137,10 +137,16 @@ export class EspalierPlayer {
   };
 
   /** Leaves the tree if it has not helped for some fragments, and joins again when it may. */
-  private judge({ use, viewer, origin }: Supply): void {
-    const helps = use.isNeeded(performance.now(), viewer.hasSession);
+  private judge({ proxy, viewer, origin }: Supply): void {
+    const { use } = proxy;
+    const isMarked = proxy.has("isMarked");
+    const helps = !isMarked && use.isNeeded(performance.now(), viewer.hasSession);
     if (helps === this.helps) return;
     this.helps = helps;
+    if (isMarked) {
+      this.decide("the stream is marked per viewer");
+      return;
+    }
     this.decide(
       use.isTooLate
         ? "the tree has its segments too late"
@@ -197,7 +203,8 @@ export class EspalierPlayer {
     viewer?.takeParts(hls.config.lowLatencyMode);
     stayNear(hls, own, () => viewer?.hasSession ?? false);
     const serves = () =>
-      (viewer?.statistics()?.children.length ?? 0) > 0 || !!supply?.use.lingers(performance.now());
+      (viewer?.statistics()?.children.length ?? 0) > 0 ||
+      !!supply?.proxy.use.lingers(performance.now());
     const changed = () => {
       if (presence.isDestroyed) this.players.delete(hls);
       this.decide(presence.absence ?? "");
@@ -217,8 +224,8 @@ export class EspalierPlayer {
     let discontinuity = 0;
     /** The page's own limit, while the CDN's budget or a full origin replaces it. */
     let ownCap: number | undefined;
-    const cap = ({ reception, crowd }: Supply): void => {
-      if (reception.isLowered() || crowd.isNewcomer) {
+    const cap = ({ proxy, crowd }: Supply): void => {
+      if (proxy.reception.isLowered(performance.now()) || crowd.isNewcomer) {
         ownCap ??= hls.autoLevelCapping;
         hls.autoLevelCapping = hls.minAutoLevel;
       } else if (ownCap !== undefined) [hls.autoLevelCapping, ownCap] = [ownCap, undefined];
@@ -233,10 +240,10 @@ export class EspalierPlayer {
     });
     hls.on(classOf(hls).Events.FRAG_LOADED, (_, { frag, part }) => {
       if (!supply || !presence.isOurs || (frag.type as string) !== "main") return;
-      if (discontinuity !== (discontinuity = frag.cc)) supply.use.changed();
+      if (discontinuity !== (discontinuity = frag.cc)) supply.proxy.use.changed();
       // If only whole segments are shared, a player that is far enough behind live needs no parts.
       const isFar = (hls.targetLatency ?? 0) >= 3 * (hls.latestLevelDetails?.targetduration ?? 1);
-      if (part && isFar && supply.hasOnlySegments) hls.lowLatencyMode = false;
+      if (part && isFar && supply.proxy.reception.hasOnlySegments) hls.lowLatencyMode = false;
       cap(supply);
       this.judge(supply);
     });

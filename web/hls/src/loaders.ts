@@ -1,10 +1,12 @@
 /** Passes hls.js's requests for fragments to the supply. Keys are left alone. */
 import {
   joined,
+  leadsElsewhere,
   sendsCookies,
   type Pending,
   type PlayerRequest,
   type Reply,
+  type Sendable,
   type Supply,
 } from "@espalier/client/internal";
 import type Hls from "hls.js";
@@ -74,7 +76,7 @@ class FragmentLoader extends PlainLoader {
     this.pending = this.ask(context, take);
     take({ type: this.pending ? "wait" : "cdn" });
     // While the viewer receives nothing, hls.js sees the connection as it is, and its own rules apply.
-    const isShared = this.pending && !this.player.supply()?.reception.pause;
+    const isShared = this.pending && !this.player.supply()?.proxy.reception.pause;
     if (isShared && !context.part && (context.frag.type as string) === "main")
       this.watching = setInterval(this.abandonIfSlow.bind(this, context), WATCH_MS);
   }
@@ -86,7 +88,8 @@ class FragmentLoader extends PlainLoader {
   private abandonIfSlow({ frag }: FragmentLoaderContext): void {
     const [{ hls, supply }, { loaded, total, loading }] = [this.player, this.stats];
     const [own, lowest] = [hls.levels[frag.level], hls.levels[hls.minAutoLevel]];
-    if (!own || !lowest || !hls.autoLevelEnabled || supply()?.reception.pause !== "narrow") return;
+    if (!own || !lowest || !hls.autoLevelEnabled || supply()?.proxy.reception.pause !== "narrow")
+      return;
     const seconds = (performance.now() - loading.start) / 1_000;
     const bps = (loaded * 8) / seconds;
     const missing = (total * 8 || own.bitrate * frag.duration) - loaded * 8;
@@ -105,12 +108,12 @@ class FragmentLoader extends PlainLoader {
     const find = trackOf.bind(undefined, rendition);
     const details = rendition.kind === "variant" && this.player.hls.levels[frag.level]?.details;
     const behind = details ? (details.edge - frag.start - frag.duration) * 1_000 : NaN;
-    const track = supply?.requested(url, find, behind);
-    if (supply?.awaits(track)) return supply.hold(this.requestOf(context), reply, find);
-    return track && supply?.deliver(track, this.requestOf(context), reply);
+    const track = supply?.requested({ url, discontinuity: frag.cc }, find, behind);
+    if (!track && !supply?.proxy.awaits(track)) return undefined;
+    return supply?.deliver(track, this.requestOf(context), reply, find);
   }
 
-  private requestOf(context: FragmentLoaderContext): PlayerRequest {
+  private requestOf(context: FragmentLoaderContext): PlayerRequest & Sendable {
     const { url, frag, part, rangeStart = 0, rangeEnd } = context;
     const { hls, resolve, request } = this.player;
     return {
@@ -153,7 +156,7 @@ class FragmentLoader extends PlainLoader {
       const [{ start, first, end }, supply] = [stats.loading, this.player.supply()];
       const body = chunks.length > 0 ? joined(chunks) : response.data;
       const isVariant = (frag.type as string) === "main" && frag.sn !== "initSegment";
-      const isRedirected = (response.url || url).split("?")[0] !== url.split("?")[0];
+      const isRedirected = leadsElsewhere(url, response.url || url);
       if (this.pending && body instanceof ArrayBuffer)
         this.pending.fetched(body, end - first, isRedirected);
       else if (supply) supply.downloaded(stats.loaded, end - start, end - first, isVariant);
@@ -200,7 +203,7 @@ export function loaders(player: Player, plain: Plain): Pick<HlsConfig, "pLoader"
     }
   };
   const objects: Cutting["objects"] = (url) => {
-    const reception = player.supply()?.reception;
+    const reception = player.supply()?.proxy.reception;
     const track = reception?.tracks.all.find(({ uri }) => uri === url);
     const mayCut = hls.config.lowLatencyMode && !hasCredentials(player, url);
     return mayCut && track && reception?.flows(track) ? reception.tracks.objects(track) : [];

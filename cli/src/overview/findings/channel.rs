@@ -36,6 +36,7 @@ pub(super) fn of_channel(channel: &ChannelStatus) -> Vec<Finding> {
     }
     findings.extend(of_mismatches(channel));
     findings.extend(of_marks(channel));
+    findings.extend(of_samples(channel));
     findings.into_iter().map(|it| it.of(channel)).collect()
 }
 
@@ -55,6 +56,17 @@ fn of_mismatches(channel: &ChannelStatus) -> Option<Finding> {
         "segments were replaced after they were signed, or differ between clients; peers do not relay them, so the CDN serves them to each viewer (reported so far: {count})"
     );
     (count > 0).then(|| finding.because(Some(why)))
+}
+
+fn of_samples(channel: &ChannelStatus) -> Option<Finding> {
+    let finding = Finding::problem(
+        format!("{}: viewers cannot share, because the CDN ignores Range requests", channel.name),
+        "if all viewers get the same bytes, name the parts of their URLs that differ in the policy's \
+         viewer_address_parts, such as \"[?&]session=[^&]*\"; or enable Range at the CDN"
+            .to_owned(),
+    );
+    let why = "each viewer has URLs of its own, and must sample a segment there before it takes it from a peer; they keep playing from the CDN";
+    channel.cannot_sample.then(|| finding.because(Some(why.to_owned())))
 }
 
 fn of_marks(channel: &ChannelStatus) -> Option<Finding> {

@@ -31,6 +31,7 @@ pub(crate) fn audience_out(audience: Audience) -> v1::Audience {
         late: audience.late,
         origin_mismatches: audience.origin_mismatches,
         marked_per_viewer: audience.marked_per_viewer,
+        cannot_sample: audience.cannot_sample,
     }
 }
 

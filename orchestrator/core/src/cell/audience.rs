@@ -56,6 +56,8 @@ pub struct Audience {
     pub origin_mismatches: u64,
     /// Whether viewers have left in the last ten minutes because the CDN gives each its own bytes.
     pub marked_per_viewer: bool,
+    /// Whether viewers could not share in that time, because the CDN ignores `Range` and their URLs differ.
+    pub cannot_sample: bool,
 }
 
 impl Audience {
@@ -75,6 +77,7 @@ impl Audience {
             sum.late += cell.late;
             sum.origin_mismatches = sum.origin_mismatches.saturating_add(cell.origin_mismatches);
             sum.marked_per_viewer |= cell.marked_per_viewer;
+            sum.cannot_sample |= cell.cannot_sample;
             sum.add_counters(cell);
         }
         sum
@@ -109,6 +112,8 @@ pub(crate) struct Counters {
     mismatched: Witnesses,
     /// Who has reported that the stream is marked per viewer.
     marked: Witnesses,
+    /// Who has reported that it cannot take samples.
+    unsampled: Witnesses,
     /// One entry per second, the oldest first.
     seconds: VecDeque<Second>,
 }
@@ -178,9 +183,8 @@ impl Counters {
             self.origin_mismatches = self.origin_mismatches.saturating_add(mismatches);
             self.last_mismatch = now;
         }
-        if report.marked_per_viewer {
-            self.marked.note(voice, now);
-        }
+        self.marked.hear(voice, report.marked_per_viewer, now);
+        self.unsampled.hear(voice, report.cannot_sample, now);
         let second = self.second(now.as_secs());
         second.from_cdn = second.from_cdn.saturating_add(from_cdn);
         second.from_peers = second.from_peers.saturating_add(from_peers);
@@ -228,10 +232,15 @@ impl Counters {
         }
     }
 
-    /// Returns whether the stream is marked per viewer. One voice is enough only if no other peer remains.
-    fn is_marked(&self, now: Duration) -> bool {
-        let is_disputed = self.reports.values().any(|(report, _)| !report.marked_per_viewer);
-        self.marked.within(MISMATCHES_COUNT, now) > usize::from(is_disputed)
+    /// Returns whether viewers say something of the stream. One voice is enough only if no other peer remains.
+    fn is_attested(
+        &self,
+        witnesses: &Witnesses,
+        says: fn(&PeerReport) -> bool,
+        now: Duration,
+    ) -> bool {
+        let is_disputed = self.reports.values().any(|(report, _)| !says(report));
+        witnesses.within(MISMATCHES_COUNT, now) > usize::from(is_disputed)
     }
 
     pub(crate) fn totals(&self, now: Duration) -> Audience {
@@ -241,7 +250,12 @@ impl Counters {
             buffering_permille: permille(sum(|it| it.stalled_ms), sum(|it| it.covered_ms))
                 .unwrap_or(0),
             origin_mismatches: self.mismatches(now),
-            marked_per_viewer: self.is_marked(now),
+            marked_per_viewer: self.is_attested(
+                &self.marked,
+                |report| report.marked_per_viewer,
+                now,
+            ),
+            cannot_sample: self.is_attested(&self.unsampled, |report| report.cannot_sample, now),
             ..self.sums
         }
     }
@@ -367,6 +381,21 @@ mod tests {
         take(&mut counters, 3, marked, at(3));
         assert!(counters.totals(at(599)).marked_per_viewer);
         assert!(!counters.totals(at(603)).marked_per_viewer);
+    }
+
+    #[test]
+    fn viewers_can_take_back_what_they_have_said_of_their_cdn() {
+        let mut counters = Counters::default();
+        for says in [true, false] {
+            let report = PeerReport {
+                marked_per_viewer: says,
+                cannot_sample: says,
+                ..PeerReport::default()
+            };
+            (1..=4).for_each(|peer| take(&mut counters, peer, report, Duration::ZERO));
+            let totals = counters.totals(Duration::ZERO);
+            assert_eq!([totals.marked_per_viewer, totals.cannot_sample], [says; 2]);
+        }
     }
 
     #[test]

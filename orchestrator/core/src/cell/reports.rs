@@ -7,10 +7,13 @@ use espalier_protocol::{
 };
 
 use super::CellEngine;
-use crate::planner::records::{Flow, NodeRef, NodeSource};
+use crate::planner::records::{Flow, NodeRef, NodeSource, PeerRef};
 
 /// How long a pair is kept apart after the child left its parent by itself, or lost the link.
 const AFTER_LOSS: Duration = Duration::from_secs(30);
+/// The same if the lost peer has fallen silent towards the node too, as in its sleep. The link is then not to
+/// blame, and the peer gets no new neighbours anyway until it reports again.
+const AFTER_SLEEP: Duration = Duration::from_secs(2);
 /// How long a pair is kept apart after its link did not open, or was too slow.
 const AFTER_FAILURE: Duration = Duration::from_secs(60);
 /// How long a pair is kept apart after one of the two violated the protocol.
@@ -100,7 +103,11 @@ impl CellEngine {
         }
         self.reported_dead.note(neighbour, self.now);
         self.forest.exclude_as_parent(lost, true);
-        self.forbid_for(peer, neighbour, AFTER_LOSS);
+        self.forbid_for(peer, neighbour, self.separation_after_loss(lost));
+    }
+
+    fn separation_after_loss(&self, lost: PeerRef) -> Duration {
+        if self.forest.has_missed_report(lost) { AFTER_SLEEP } else { AFTER_LOSS }
     }
 
     pub(super) fn handle_source_report(&mut self, report: &SourceReport) {
@@ -202,7 +209,8 @@ impl CellEngine {
         if let NodeSource::Parent(parent) = from {
             let (one, other) = (self.forest.peer_of(node).id, self.forest.peer_of(parent).id);
             self.forest.exclude_as_parent(self.forest[parent].peer, true);
-            self.forest.forbid_until(one, other, self.now + AFTER_LOSS);
+            let separation = self.separation_after_loss(self.forest[parent].peer);
+            self.forest.forbid_until(one, other, self.now + separation);
         }
         self.forest.adopt_switch(node, to);
     }

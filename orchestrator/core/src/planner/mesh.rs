@@ -20,6 +20,8 @@ const SUPPLIERS: u32 = 4;
 const MAX_TAKERS: u32 = 16;
 /// A peer with a disk serves viewers who have nobody else.
 const MAX_TAKERS_OF_DISK: u32 = 64;
+/// A report can be so much later than the one before it was.
+const LATE_REPORT: Duration = Duration::from_secs(2);
 /// The number of viewers among which a supplier is chosen.
 const SAMPLE: usize = 48;
 
@@ -85,6 +87,12 @@ impl Forest {
         self.set_span(peer, report.span, report.keeps);
         self.admit(peer, report);
         self.supply(peer);
+    }
+
+    /// Returns whether a peer that has been reporting is overdue with the next one.
+    pub(crate) fn has_missed_report(&self, peer: PeerRef) -> bool {
+        let Member { pulls, reported_at, interval, .. } = self[peer].mesh;
+        pulls.is_some() && self.now > reported_at + interval + LATE_REPORT
     }
 
     /// Replaces the suppliers that a viewer may not or cannot use any more.

@@ -26,6 +26,15 @@ impl Witnesses {
         self.0 = [Some((voice, now)), other];
     }
 
+    /// Notes a voice that says it, and forgets one that no longer does.
+    pub(crate) fn hear(&mut self, voice: Voice, says: bool, now: Duration) {
+        if says {
+            self.note(voice, now);
+        } else {
+            self.0 = self.0.map(|witness| witness.filter(|(known, _)| *known != voice));
+        }
+    }
+
     /// Returns how many of them have said it within this time.
     pub(crate) fn within(&self, time: Duration, now: Duration) -> usize {
         self.0.iter().flatten().filter(|(_, at)| *at + time > now).count()

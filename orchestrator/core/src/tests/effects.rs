@@ -213,6 +213,7 @@ fn audience_totals_include_all_peers() {
         buffering_permille: 0,
         origin_mismatches: 6,
         marked_per_viewer: false,
+        cannot_sample: false,
     };
     assert_eq!(audience, expect);
     assert_eq!(world.row(2).health.unwrap().bytes_from_peers, 1000);

@@ -152,10 +152,14 @@ impl Proxy {
             | Command::Send(id, _)
             | Command::End(id)
             | Command::BreakOff(id) => {
-                drop(shell.requests.get(&id).map(|request| request.send(command)));
+                if let Some(request) = shell.requests.get(&id) {
+                    drop(request.send(command));
+                }
             }
             Command::Download(id, _) | Command::StopDownload(id) => {
-                drop(shell.downloads.get(&id).map(|download| download.send(command)));
+                if let Some(download) = shell.downloads.get(&id) {
+                    drop(download.send(command));
+                }
             }
             Command::Call(id, call) => {
                 let client = self.client().with(shell.engine.credentials());
@@ -165,8 +169,8 @@ impl Proxy {
             }
             Command::CancelCall(id) => drop(shell.calls.remove(&id)),
             Command::Tell(event) => {
-                if let Some(Err(error)) =
-                    shell.tree.as_ref().map(|tree| tree.player.try_send(event))
+                if let Some(tree) = &shell.tree
+                    && let Err(error) = tree.player.try_send(event)
                 {
                     tracing::warn!(%error, "an event for the relay engine was dropped");
                 }

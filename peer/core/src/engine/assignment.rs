@@ -1,9 +1,9 @@
 //! Handles what changes the peer's tracks: session openings, assignments, and the player's choice.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use espalier_media::whole_name;
-use espalier_protocol::{Assignment, Generation, Source, TrackAssignment, TrackName};
+use espalier_protocol::{Assignment, Generation, Mesh, PeerId, Source, TrackAssignment, TrackName};
 
 use crate::command::Command;
 use crate::event::Welcome;
@@ -13,22 +13,40 @@ use crate::track::Track;
 
 use super::RelayEngine;
 
+/// What the orchestrator has assigned, and which of its tracks the player reads.
+#[derive(Debug, Default)]
+pub(super) struct Orders {
+    pub(super) incarnation: Option<u64>,
+    pub(super) generation: Generation,
+    pub(super) children: BTreeSet<PeerId>,
+    /// The children that receive a stripe from this peer, by track and stripe. It omits those for
+    /// which this peer is only the standby.
+    pub(super) active_children: BTreeSet<(TrackName, u8, PeerId)>,
+    /// Whether the orchestrator knows of no other peer in this one's LAN.
+    pub(super) is_alone_in_lan: bool,
+    pub(super) mesh: Mesh,
+    tracks: Vec<TrackAssignment>,
+    /// The tracks that the player reads, and those that it has left since the last assignment.
+    wanted: Vec<TrackName>,
+    left: BTreeSet<TrackName>,
+}
+
 impl RelayEngine {
     pub(super) fn on_welcome(&mut self, welcome: Welcome) {
-        if self.incarnation != Some(welcome.incarnation) {
-            let known = self.incarnation.replace(welcome.incarnation).is_some();
-            self.generation = Generation::default();
-            if known && self.keys != welcome.keys {
+        if self.assignment.incarnation != Some(welcome.incarnation) {
+            let known = self.assignment.incarnation.replace(welcome.incarnation).is_some();
+            self.assignment.generation = Generation::default();
+            if known && self.statements.keys != welcome.keys {
                 self.forget_media();
             }
         }
-        self.keys = welcome.keys;
+        self.statements.keys = welcome.keys;
         // The new session does not know what was reported in the previous one, so report everything
         // again.
         let stripes = self.tracks.iter_mut().flat_map(|track| &mut track.stripes);
         stripes.for_each(|stripe| stripe.reported = None);
         self.offer_again();
-        self.dirty = true;
+        self.ticks.is_dirty = true;
     }
 
     /// Drops all media, because the name now belongs to another channel with other signing keys.
@@ -37,40 +55,40 @@ impl RelayEngine {
         while !self.tracks.is_empty() {
             self.drop_track(0);
         }
-        self.master = None;
+        self.statements.master = None;
         self.clear_spare();
         self.take_tracks();
     }
 
     pub(super) fn on_assignment(&mut self, assignment: Assignment, upload_bps: u64) {
         let generation = assignment.generation;
-        let known = self.incarnation == Some(generation.incarnation);
-        if !known || generation < self.generation {
+        let known = self.assignment.incarnation == Some(generation.incarnation);
+        if !known || generation < self.assignment.generation {
             return;
         }
         // The mesh can change within a generation.
-        self.mesh.clone_from(&assignment.mesh);
-        if generation > self.generation {
-            self.generation = generation;
+        self.assignment.mesh.clone_from(&assignment.mesh);
+        if generation > self.assignment.generation {
+            self.assignment.generation = generation;
             self.uplink.offer(upload_bps, self.now);
             self.adopt(assignment);
         }
         self.commands.push_back(Command::Acknowledge { generation });
-        self.dirty = true;
+        self.ticks.is_dirty = true;
     }
 
     fn adopt(&mut self, assignment: Assignment) {
-        self.lease.grant(assignment.cdn_lease, self.now);
-        self.is_alone_in_lan = assignment.is_alone_in_lan;
-        self.children = assignment.children.iter().map(|child| child.peer).collect();
-        self.active_children = assignment
+        self.cdn.lease.grant(assignment.cdn_lease, self.now);
+        self.assignment.is_alone_in_lan = assignment.is_alone_in_lan;
+        self.assignment.children = assignment.children.iter().map(|child| child.peer).collect();
+        self.assignment.active_children = assignment
             .children
             .into_iter()
             .filter(|child| !child.standby)
             .map(|child| (child.track, child.stripe, child.peer))
             .collect();
-        self.assigned = assignment.tracks;
-        self.left.clear();
+        self.assignment.tracks = assignment.tracks;
+        self.assignment.left.clear();
         self.take_tracks();
     }
 
@@ -79,28 +97,32 @@ impl RelayEngine {
         if tracks != [TrackName::none()] {
             self.end_shift();
         }
-        self.left.extend(core::mem::replace(&mut self.wanted, tracks.clone()));
-        self.left.retain(|name| !tracks.contains(name));
+        self.assignment
+            .left
+            .extend(core::mem::replace(&mut self.assignment.wanted, tracks.clone()));
+        self.assignment.left.retain(|name| !tracks.contains(name));
         self.commands.push_back(Command::ReportTracksWanted { tracks });
         self.take_tracks();
-        self.dirty = true;
+        self.ticks.is_dirty = true;
     }
 
     /// Returns whether to take an assigned track. A viewer takes one that its player does not read only
     /// for children, or as a root, which downloads nothing until it has some.
     fn takes(&self, track: &TrackName, stripes: &[Assigned]) -> bool {
         let names = |it: &TrackName| it == track || whole_name(track.as_str()) == Some(it.as_str());
-        let is_read = !self.has_player || self.wanted.is_empty() || self.wanted.iter().any(names);
-        let helps = self.active_children.iter().any(|it| it.0 == *track)
+        let is_read = !self.player.is_present
+            || self.assignment.wanted.is_empty()
+            || self.assignment.wanted.iter().any(names);
+        let helps = self.assignment.active_children.iter().any(|it| it.0 == *track)
             || stripes.iter().all(|it| it.parent.is_none());
-        (is_read || helps) && !self.left.iter().any(names)
+        (is_read || helps) && !self.assignment.left.iter().any(names)
     }
 
     fn take_tracks(&mut self) {
         if self.is_shifted() {
             return;
         }
-        let mut wanted = by_track(&self.assigned);
+        let mut wanted = by_track(&self.assignment.tracks);
         wanted.retain(|track, stripes| self.takes(track, stripes));
         while let Some(t) = self.tracks.iter().position(|track| !wanted.contains_key(&track.name)) {
             self.drop_track(t);
@@ -113,7 +135,7 @@ impl RelayEngine {
         }
         for track in &mut self.tracks {
             for (number, stripe) in (0..).zip(&mut track.stripes) {
-                let all = self.active_children.iter();
+                let all = self.assignment.active_children.iter();
                 stripe.children = all.filter(|it| it.0 == track.name && it.1 == number).count();
             }
         }
@@ -157,7 +179,7 @@ impl RelayEngine {
         self.keep_unplayed(&track);
         // The track's statements are gone. Forget their hashes too, so that they are accepted again
         // if the track returns.
-        self.verified.clear();
+        self.statements.forget_verified();
         let Some(index) = track.index else { return };
         self.cancel_fetches(|key| key.track == index);
         for link in self.links.values_mut() {

@@ -14,7 +14,7 @@ impl RelayEngine {
         if let Some((newest, _)) = self.tracks[t].resumes_at.take_if(|(_, at)| now >= *at) {
             self.set_bypass(t, false);
             // A player has fetched that segment already, and the parents first have to catch up.
-            self.start_at(t, if self.has_player { newest.behind() } else { newest });
+            self.start_at(t, if self.player.is_present { newest.behind() } else { newest });
             let stripes = self.tracks[t].stripes.iter_mut();
             stripes.filter_map(|it| it.subscribed.as_mut()).for_each(|it| it.since = now);
         }

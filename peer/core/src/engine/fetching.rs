@@ -1,28 +1,24 @@
 //! Makes requests to the CDN, and verifies the answers or keeps them until they can be verified.
 
 use core::time::Duration;
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use espalier_media::{ByteRange, ChunkIndex, ObjectKey, ObjectKind, TrackIndex};
-use espalier_protocol::{CdnAccess, Source};
+use espalier_media::{ByteRange, ChunkIndex, ObjectKey, TrackIndex};
+use espalier_protocol::{CdnAccess, CdnLease, Source};
 
-use crate::cdn::{Body, Fetch, TooLong};
+use crate::cdn::{Body, Fetch, Lease, TooLong};
+use crate::cdn_speed::CdnSpeed;
 use crate::command::{Command, FetchRequest};
 use crate::event::FetchUpdate;
 use crate::ids::FetchId;
 use crate::liveness::SILENT_AFTER;
 use crate::object::{Claim, Status};
-use crate::scheduler::Reason;
+use crate::scheduler::{Reason, limits};
 use crate::track::Unsigned;
 
 use super::RelayEngine;
 
-/// The maximum number of simultaneous requests.
-const MAX_FETCHES: usize = 6;
-/// The maximum number of simultaneous requests for whole segments that the player gets in parts.
-/// Only children need these segments, and they can wait longer than a player of parts. The other
-/// requests remain free for the parts, however slow the CDN is.
-const MAX_FETCHES_FOR_CHILDREN: usize = 2;
 /// How long a request may make no progress before it is cancelled and repeated. Time before it is
 /// sent does not count.
 const FETCH_SILENCE: Duration = Duration::from_secs(3);
@@ -31,19 +27,43 @@ const RETRY: (Duration, Duration) = (Duration::from_millis(200), Duration::from_
 /// How long further mismatches are expected after one, as with two encoders behind one CDN.
 const MISMATCHES_LAST: Duration = Duration::from_secs(60);
 
+/// The peer's requests to the CDN, and what they have shown.
+#[derive(Debug)]
+pub(super) struct Cdn {
+    pub(super) fetches: BTreeMap<FetchId, Fetch>,
+    pub(super) lease: Lease,
+    pub(super) speed: CdnSpeed,
+    /// Whether it answered the last range request with the whole resource.
+    pub(super) ignores_ranges: bool,
+    pub(super) first_byte: Option<Duration>,
+    last_id: u64,
+}
+
+impl Cdn {
+    pub(super) fn new(default_lease: CdnLease) -> Self {
+        Self {
+            fetches: BTreeMap::new(),
+            lease: Lease::new(default_lease),
+            speed: CdnSpeed::default(),
+            ignores_ranges: false,
+            first_byte: None,
+            last_id: 0,
+        }
+    }
+}
+
 impl RelayEngine {
     /// Returns whether there may be another request for an object of this track.
     pub(super) fn can_fetch(&self, track: TrackIndex) -> bool {
         let is_for_children = |track| self.parts_of(track).is_some();
-        let tracks = || self.fetches.values().map(|fetch| fetch.object.track);
+        let tracks = || self.cdn.fetches.values().map(|fetch| fetch.object.track);
         let for_children = || tracks().filter(|track| is_for_children(*track)).count();
-        self.fetches.len() < MAX_FETCHES
-            && (!is_for_children(track) || for_children() < MAX_FETCHES_FOR_CHILDREN)
+        limits::has_free_request(self.cdn.fetches.len(), is_for_children(track).then(for_children))
     }
 
     /// Returns whether an answer of the CDN is arriving.
     pub(super) fn is_reading(&self) -> bool {
-        self.fetches.values().any(|fetch| fetch.body.is_arriving())
+        self.cdn.fetches.values().any(|fetch| fetch.body.is_arriving())
     }
 
     /// Returns the objects of the requests that use the downlink.
@@ -51,7 +71,7 @@ impl RelayEngine {
         let is_active = |fetch: &&Fetch| {
             !fetch.body.is_done() && fetch.active.is_none_or(|at| self.now < at + SILENT_AFTER)
         };
-        self.fetches.values().filter(is_active).map(|fetch| fetch.object)
+        self.cdn.fetches.values().filter(is_active).map(|fetch| fetch.object)
     }
 
     /// Requests chunks of an object that has a descriptor from the CDN.
@@ -76,7 +96,7 @@ impl RelayEngine {
         let uri = descriptor.uri.clone();
         // If the answer contains the whole object, no other source is needed.
         let chunks =
-            if self.ignores_ranges { 0..object.chunk_count() } else { first..first + count };
+            if self.cdn.ignores_ranges { 0..object.chunk_count() } else { first..first + count };
         let id = self.fetch(key, (uri, range), body, reason);
         self.reclaim(t, key, chunks, Claim::Fetched(id));
     }
@@ -88,9 +108,10 @@ impl RelayEngine {
         body: Body,
         reason: Reason,
     ) -> FetchId {
-        self.next_fetch += 1;
-        let id = FetchId(self.next_fetch);
-        self.fetches
+        self.cdn.last_id += 1;
+        let id = FetchId(self.cdn.last_id);
+        self.cdn
+            .fetches
             .insert(id, Fetch { object, reason, body, ranged: range.is_some(), active: None });
         self.counters.cdn_requests += 1;
         self.commands.push_back(Command::Fetch(FetchRequest { id, object, uri, range }));
@@ -110,15 +131,20 @@ impl RelayEngine {
         // the object's length, which is unknown until the descriptor arrives.
         let reads = track.is_root()
             && !self.comes_in_parts(&key)
-            && self.is_needed(t, &key)
+            && self.interest(t, &key).is_needed()
             && self.now >= track.mismatches_until;
         // The scheduler lets a root without children try its neighbours first.
-        let is_alone = self.mesh.suppliers.is_empty()
+        let is_alone = self.assignment.mesh.suppliers.is_empty()
             && track.stripes.iter().all(|it| it.assigned.parent.is_none());
         let reads = reads
-            && self.mesh.cdn != CdnAccess::Closed
+            && self.assignment.mesh.cdn != CdnAccess::Closed
             && (is_alone || track.forwards() || track.is_in_parts());
-        if !reads || !new || behind || !self.can_fetch(key.track) || !self.take_turn(t, key) {
+        let waits = limits::delays_earlier(
+            self.earlier_downloads(t, key),
+            track.is_in_parts(),
+            track.margin(),
+        );
+        if !reads || !new || behind || waits || !self.can_fetch(key.track) {
             return;
         }
         let fetch = Some(self.fetch(
@@ -136,7 +162,7 @@ impl RelayEngine {
         self.begin(t, key);
         let Some(object) = self.ring.get_mut(&key) else { return };
         let length = object.descriptor().length;
-        if let Some((id, fetch)) = fetch.and_then(|id| Some((id, self.fetches.get_mut(&id)?))) {
+        if let Some((id, fetch)) = fetch.and_then(|id| Some((id, self.cdn.fetches.get_mut(&id)?))) {
             let count = object.chunk_count();
             fetch.body.limit(length);
             self.reclaim(t, key, 0..count, Claim::Fetched(id));
@@ -152,7 +178,7 @@ impl RelayEngine {
 
     pub(super) fn on_fetch(&mut self, id: FetchId, update: FetchUpdate) {
         let (now, is_alone) = (self.now, !self.is_reading());
-        let Some(fetch) = self.fetches.get_mut(&id) else {
+        let Some(fetch) = self.cdn.fetches.get_mut(&id) else {
             return;
         };
         let waited = now.saturating_sub(fetch.active.replace(now).unwrap_or(now));
@@ -160,7 +186,7 @@ impl RelayEngine {
             FetchUpdate::Sent => {}
             FetchUpdate::Started { partial, length: _ } => {
                 fetch.body.start(partial);
-                self.cdn_speed.on_head(waited, is_alone, now);
+                self.cdn.speed.on_head(waited, is_alone, now);
                 self.on_started(id, partial);
                 // With a live link, the silence was no outage. Repeated requests would fill the CDN's line further.
                 if !self.has_live_link() {
@@ -176,12 +202,12 @@ impl RelayEngine {
     /// Handles the head of an answer. If the server answers a range request with the whole
     /// resource, the other requests for the object are redundant.
     fn on_started(&mut self, id: FetchId, partial: bool) {
-        let Some(fetch) = self.fetches.get(&id) else {
+        let Some(fetch) = self.cdn.fetches.get(&id) else {
             return;
         };
         let (key, ranged) = (fetch.object, fetch.ranged);
         if ranged {
-            self.ignores_ranges = !partial;
+            self.cdn.ignores_ranges = !partial;
         }
         if let (false, Some(t), Some(object)) =
             (partial, self.track_of(key.track), self.ring.get(&key))
@@ -194,9 +220,9 @@ impl RelayEngine {
     fn on_body(&mut self, id: FetchId, bytes: &Bytes) {
         self.counters.bytes_from_cdn += bytes.len() as u64;
         self.uplink.read(bytes.len() as u64, self.now);
-        self.cdn_speed.on_bytes(bytes.len() as u64, self.now);
-        self.first_cdn_byte.get_or_insert(self.now);
-        let Some(fetch) = self.fetches.get_mut(&id) else {
+        self.cdn.speed.on_bytes(bytes.len() as u64, self.now);
+        self.cdn.first_byte.get_or_insert(self.now);
+        let Some(fetch) = self.cdn.fetches.get_mut(&id) else {
             return;
         };
         self.counters.cdn_bytes_by_reason[fetch.reason as usize] += bytes.len() as u64;
@@ -213,7 +239,7 @@ impl RelayEngine {
     fn take_chunks(&mut self, id: FetchId, chunks: Vec<(ChunkIndex, Bytes)>) {
         for (index, bytes) in chunks {
             // A chunk can end its own request: it may complete the object or fail verification.
-            let Some(fetch) = self.fetches.get(&id) else {
+            let Some(fetch) = self.cdn.fetches.get(&id) else {
                 return;
             };
             let key = fetch.object;
@@ -244,7 +270,7 @@ impl RelayEngine {
     }
 
     fn on_end(&mut self, id: FetchId) {
-        let Some(fetch) = self.fetches.get_mut(&id) else {
+        let Some(fetch) = self.cdn.fetches.get_mut(&id) else {
             return;
         };
         let mut last = Vec::new();
@@ -255,11 +281,11 @@ impl RelayEngine {
             return;
         }
         self.take_chunks(id, last);
-        let Some(t) = self.track_of(key.track).filter(|_| self.fetches.remove(&id).is_some())
+        let Some(t) = self.track_of(key.track).filter(|_| self.cdn.fetches.remove(&id).is_some())
         else {
             return;
         };
-        self.dirty = true;
+        self.ticks.is_dirty = true;
         if let Some(object) = self.ring.get_mut(&key) {
             object.release(Claim::Fetched(id));
         } else if let Some(unsigned) = self.tracks[t].unsigned.get_mut(&key) {
@@ -278,24 +304,24 @@ impl RelayEngine {
 
     /// Forgets an unfinished request, and frees its chunks for other sources. Returns its object.
     fn end_fetch(&mut self, id: FetchId) -> Option<ObjectKey> {
-        let key = self.fetches.remove(&id)?.object;
+        let key = self.cdn.fetches.remove(&id)?.object;
         self.ring.get_mut(&key).into_iter().for_each(|it| it.release(Claim::Fetched(id)));
         self.tracks.iter_mut().for_each(|track| drop(track.unsigned.remove(&key)));
-        self.dirty = true;
+        self.ticks.is_dirty = true;
         Some(key)
     }
 
     /// Cancels the requests for some objects.
     pub(super) fn cancel_fetches(&mut self, which: impl Fn(ObjectKey) -> bool) {
-        let ids = self.fetches.iter().filter(|(_, it)| which(it.object)).map(|(id, _)| *id);
+        let ids = self.cdn.fetches.iter().filter(|(_, it)| which(it.object)).map(|(id, _)| *id);
         ids.collect::<Vec<_>>().into_iter().for_each(|id| self.cancel_fetch(id));
     }
 
     /// Cancels a request that is no longer needed, without counting it as a failure. If all of its
     /// bytes have arrived, it may end normally, so that its connection can be reused.
     pub(super) fn cancel_fetch(&mut self, id: FetchId) {
-        if self.fetches.get(&id).is_some_and(|fetch| !fetch.body.is_done()) {
-            self.fetches.remove(&id);
+        if self.cdn.fetches.get(&id).is_some_and(|fetch| !fetch.body.is_done()) {
+            self.cdn.fetches.remove(&id);
             self.commands.push_back(Command::CancelFetch { id });
         }
     }
@@ -305,11 +331,11 @@ impl RelayEngine {
     /// cannot wait for them is requested again.
     pub(super) fn renew_fetches(&mut self, silence: Duration) {
         // After a suspension, the answers are waiting.
-        if self.now > self.next_tick + SILENT_AFTER / 2 {
+        if self.now > self.ticks.next + SILENT_AFTER / 2 {
             return;
         }
         let waits = |fetch: &Fetch| fetch.active.is_some_and(|at| self.now > at + silence);
-        let old = self.fetches.iter().filter(|(_, it)| waits(it)).map(|(id, _)| *id);
+        let old = self.cdn.fetches.iter().filter(|(_, it)| waits(it)).map(|(id, _)| *id);
         for id in old.collect::<Vec<_>>() {
             self.commands.push_back(Command::CancelFetch { id });
             self.end_fetch(id);
@@ -321,22 +347,16 @@ impl RelayEngine {
         let now = self.now;
         // An engine that runs late has been suspended. Answers may be waiting for it, so this time
         // does not count as silence.
-        let late = now.saturating_sub(self.next_tick);
+        let late = now.saturating_sub(self.ticks.next);
         let suspended = if late > SILENT_AFTER { late } else { Duration::ZERO };
-        let objects: Vec<_> = self.fetches.values().map(|it| it.object).collect();
         let mut hanging = Vec::new();
-        for (id, fetch) in &mut self.fetches {
+        for (id, fetch) in &mut self.cdn.fetches {
             let Some(active) = &mut fetch.active else {
                 continue;
             };
             *active = (*active + suspended).min(now);
             if now >= *active + FETCH_SILENCE {
                 hanging.push(*id);
-            } else if now >= *active + SILENT_AFTER && fetch.object.kind == ObjectKind::Part {
-                // A part cannot wait for the timeout, so it gets one more request beside this one.
-                let is_alone = objects.iter().filter(|it| **it == fetch.object).count() == 1;
-                let object = self.ring.get_mut(&fetch.object).filter(|_| is_alone);
-                object.into_iter().for_each(|object| object.release(Claim::Fetched(*id)));
             }
         }
         for id in hanging {

@@ -28,6 +28,17 @@ const MAX_OUTBOX: usize = 256;
 /// How long a link may take to open before the remote peer counts as unavailable.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// What the peer remembers beyond the life of a link.
+#[derive(Debug, Default)]
+pub(super) struct Line {
+    /// Whether its connection has ever been out, as happens with Wi-Fi.
+    pub(super) had_outage: bool,
+    /// When the first media arrived from a neighbour.
+    pub(super) first_byte: Option<Duration>,
+    /// Peers that sent invalid data, and how long no links to them are allowed.
+    separated: BTreeMap<PeerId, Duration>,
+}
+
 impl RelayEngine {
     /// Opens the links that are needed and closes all others.
     pub(super) fn sync_links(&mut self) {
@@ -52,17 +63,17 @@ impl RelayEngine {
     }
 
     fn wanted_links(&self) -> BTreeMap<PeerId, LinkSide> {
-        let takers = self.children.iter().chain(&self.mesh.takers);
+        let takers = self.assignment.children.iter().chain(&self.assignment.mesh.takers);
         let mut wanted: BTreeMap<_, _> = takers.map(|peer| (*peer, LinkSide::Await)).collect();
         let parents = self.tracks.iter().flat_map(|it| &it.stripes).flat_map(Stripe::peers);
-        for peer in parents.chain(self.mesh.suppliers.iter().copied()) {
+        for peer in parents.chain(self.assignment.mesh.suppliers.iter().copied()) {
             if !wanted.contains_key(&peer) || self.config.peer < peer {
                 wanted.insert(peer, LinkSide::Offer);
             }
         }
         wanted.remove(&self.config.peer);
         wanted.retain(|peer, _| {
-            !self.separated.contains_key(peer) && self.overload.keeps_links(self.now)
+            !self.line.separated.contains_key(peer) && self.overload.keeps_links(self.now)
         });
         wanted
     }
@@ -95,12 +106,12 @@ impl RelayEngine {
     /// Sends pings, ends dead links, and opens failed links again.
     pub(super) fn tend_links(&mut self) {
         let now = self.now;
-        self.separated.retain(|_, until| now < *until);
+        self.line.separated.retain(|_, until| now < *until);
         let peers: Vec<PeerId> = self.links.keys().copied().collect();
         for peer in peers {
             let nonce = uplink::timed(self.random());
             let is_source = self.tracks.iter().any(|track| track.is_had_from(peer))
-                || self.mesh.suppliers.contains(&peer);
+                || self.assignment.mesh.suppliers.contains(&peer);
             let Some(link) = self.links.get_mut(&peer) else {
                 continue;
             };
@@ -136,10 +147,15 @@ impl RelayEngine {
     /// Ends the links that the neighbours have given up while this peer was asleep. If it reported them as
     /// dead, the planner would keep it away from these neighbours.
     pub(super) fn close_links_after_sleep(&mut self) {
-        if self.now >= self.next_tick + DEAD_AFTER {
-            for peer in self.links.keys().copied().collect::<Vec<_>>() {
-                self.fail_link(peer, LinkState::Closed, "this peer was asleep");
-            }
+        if self.now < self.ticks.next + SILENT_AFTER {
+            return;
+        }
+        let has_slept_long = self.now >= self.ticks.next + DEAD_AFTER;
+        let is_dead =
+            |link: &Link| link.phase == Phase::Up && link.health(self.now) == Health::Dead;
+        let lost = self.links.iter().filter(|(_, link)| has_slept_long || is_dead(link));
+        for peer in lost.map(|(peer, _)| *peer).collect::<Vec<_>>() {
+            self.fail_link(peer, LinkState::Closed, "this peer was asleep");
         }
     }
 
@@ -170,10 +186,10 @@ impl RelayEngine {
             channel: self.config.channel.clone(),
         };
         self.send(peer, &Frame::Hello(hello));
-        if let Some(master) = self.master.clone() {
+        if let Some(master) = self.statements.master.clone() {
             self.send_statement(peer, &master);
         }
-        self.dirty = true;
+        self.ticks.is_dirty = true;
     }
 
     pub(super) fn on_link_failed(&mut self, peer: PeerId, reason: String) {
@@ -206,7 +222,7 @@ impl RelayEngine {
         self.report_link(peer, state, detail);
         match state {
             LinkState::Corrupt | LinkState::Invalid => {
-                self.separated.insert(peer, self.now + SEPARATION);
+                self.line.separated.insert(peer, self.now + SEPARATION);
                 self.forget_link(peer);
                 self.links.remove(&peer);
             }
@@ -216,7 +232,7 @@ impl RelayEngine {
             | LinkState::Late
             | LinkState::Closed => self.retry_link(peer),
         }
-        self.dirty = true;
+        self.ticks.is_dirty = true;
     }
 
     /// Resets a link that is gone, and opens it again while it is needed.
@@ -236,7 +252,7 @@ impl RelayEngine {
                 self.commands.push_back(Command::Connect { peer, side: LinkSide::Await });
             }
         }
-        self.dirty = true;
+        self.ticks.is_dirty = true;
     }
 
     /// Forgets this peer's subscriptions at another peer, and what that peer reported.
@@ -263,7 +279,7 @@ impl RelayEngine {
             link.greeted = true;
             link.may_add_connections = hello.max_version >= 2;
             link.advertises = hello.max_version >= 3;
-            self.dirty = true;
+            self.ticks.is_dirty = true;
         }
     }
 
@@ -280,7 +296,7 @@ impl RelayEngine {
 
     /// Returns whether a neighbour probably shares this peer's line. Homes in one town can be as near.
     pub(super) fn is_in_lan(&self, link: &Link) -> bool {
-        !self.is_alone_in_lan && link.liveness.is_near()
+        !self.assignment.is_alone_in_lan && link.liveness.is_near()
     }
 
     pub(super) fn is_alive(&self, peer: PeerId) -> bool {
@@ -307,9 +323,9 @@ impl RelayEngine {
         let Some(link) = up(&mut self.links, peer) else { return };
         let was_silent = link.health(now) != Health::Alive;
         link.liveness.on_bytes(now);
-        self.dirty |= was_silent;
+        self.ticks.is_dirty |= was_silent;
         if was_silent && was_out {
-            self.had_outage = true;
+            self.line.had_outage = true;
             self.renew_fetches(PING_AGAIN_AFTER);
         }
     }
@@ -345,7 +361,7 @@ impl RelayEngine {
         let now = self.now;
         if let Some(link) = self.links.get_mut(&peer) {
             if bytes < link.in_flight && !link.liveness.is_source() {
-                self.dirty |= link.health(now) != Health::Alive;
+                self.ticks.is_dirty |= link.health(now) != Health::Alive;
                 link.liveness.on_bytes(now);
             }
             if link.on_buffered(bytes, now) {

@@ -8,9 +8,12 @@
 //! fetching    verified chunks from the CDN      │        └────────► publications, reports
 //! parts       whole segments from their parts  ─┘
 //! parents     the subscription of each stripe; offers: which chunks the neighbours have
-//! schedule    the source of each missing chunk, from the estimates; bypass: missing statements
+//! schedule    the source of each missing chunk, from the situation; bypass: missing statements
 //! player      what the player needs, and when; shift: a player that is not live
 //! ```
+//!
+//! All of them work on the tracks, the ring and the links. Other state belongs to one module, and what only
+//! that module needs is private.
 //!
 //! Frequent events, such as a chunk or an acknowledgement, update only the state that they affect.
 //! [`RelayEngine::tick`] makes all decisions that depend on time or on changed conditions, and
@@ -18,7 +21,6 @@
 
 mod assignment;
 mod bypass;
-mod estimates;
 mod fetching;
 mod links;
 mod offers;
@@ -30,24 +32,18 @@ mod reports;
 mod schedule;
 mod serving;
 mod shift;
+mod situation;
 mod statements;
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
-use espalier_media::{ObjectKey, SignedStatement, TrackIndex, TrustedKeys};
+use espalier_media::{ObjectKey, TrackIndex};
+use espalier_protocol::{CdnAccess, Generation, HeldEdge, PeerId, PeerRole, SourceState};
 
-use espalier_protocol::{
-    CdnAccess, Generation, HeldEdge, Mesh, PeerId, PeerRole, SourceState, TrackAssignment,
-    TrackName,
-};
-
-use crate::cdn::{Fetch, Lease};
-use crate::cdn_speed::CdnSpeed;
 use crate::command::Command;
 use crate::config::EngineConfig;
 use crate::event::Event;
-use crate::ids::FetchId;
 use crate::link::{Link, Phase};
 use crate::liveness::Health;
 use crate::overload::Overload;
@@ -71,70 +67,30 @@ pub struct RelayEngine {
     now: Duration,
     commands: VecDeque<Command>,
     random: u64,
-    /// Whether conditions changed, so that the next event must trigger a tick.
-    dirty: bool,
-    last_tick: Duration,
-    next_tick: Duration,
+    ticks: Ticks,
+    counters: Counters,
 
-    incarnation: Option<u64>,
-    generation: Generation,
-    keys: TrustedKeys,
-    /// The children in the current assignment.
-    children: BTreeSet<PeerId>,
-    /// The children that receive a stripe from this peer, by track and stripe. It omits those for
-    /// which this peer is only the standby.
-    active_children: BTreeSet<(TrackName, u8, PeerId)>,
-    /// Whether the orchestrator knows of no other peer in this one's LAN.
-    is_alone_in_lan: bool,
-    mesh: Mesh,
-
-    feed: Feed,
-    master: Option<SignedStatement>,
-    /// The hashes of recently verified statements, so that copies need no second verification, and
-    /// the objects that they describe.
-    verified: VecDeque<(u64, Option<ObjectKey>)>,
-    /// Descriptors from the open feed about tracks that the peer does not receive.
-    spare: Ring,
-    spare_headers: BTreeMap<TrackIndex, SignedStatement>,
-
-    has_player: bool,
-    /// The newest downloads of a time-shifted player that are not signed yet.
-    loaded: VecDeque<bytes::Bytes>,
-    /// The tracks that the player reads, and those that it has left since the last assignment.
-    wanted: Vec<TrackName>,
-    left: BTreeSet<TrackName>,
-    assigned: Vec<TrackAssignment>,
     tracks: Vec<Track>,
     ring: Ring,
     links: BTreeMap<PeerId, Link>,
-    /// Peers that sent invalid data, and how long no links to them are allowed.
-    separated: BTreeMap<PeerId, Duration>,
 
-    fetches: BTreeMap<FetchId, Fetch>,
-    next_fetch: u64,
-    /// Whether the CDN answered the last range request with the whole resource.
-    ignores_ranges: bool,
-    lease: Lease,
-    cdn_speed: CdnSpeed,
-    /// Whether this peer's line has ever been out, as happens with Wi-Fi.
-    had_outage: bool,
-
+    assignment: assignment::Orders,
+    statements: statements::Statements,
+    player: player::Player,
+    cdn: fetching::Cdn,
+    line: links::Line,
+    turn: serving::Turn,
     uplink: Uplink,
     overload: Overload,
-    /// The child that was served last.
-    served: PeerId,
-
-    counters: Counters,
-    first_tree_byte: Option<Duration>,
-    first_cdn_byte: Option<Duration>,
 }
 
-/// The state of the signer's feed.
+/// When the engine decides anew.
 #[derive(Debug, Default)]
-struct Feed {
-    wanted: bool,
-    open: bool,
-    caught_up: bool,
+struct Ticks {
+    /// Whether conditions changed, so that the next event must trigger a tick.
+    is_dirty: bool,
+    last: Duration,
+    next: Duration,
 }
 
 impl RelayEngine {
@@ -146,42 +102,19 @@ impl RelayEngine {
             now: Duration::ZERO,
             commands: VecDeque::new(),
             random: random.max(1),
-            dirty: false,
-            last_tick: Duration::ZERO,
-            next_tick: Duration::ZERO,
-            incarnation: None,
-            generation: Generation::default(),
-            keys: TrustedKeys::default(),
-            children: BTreeSet::new(),
-            active_children: BTreeSet::new(),
-            is_alone_in_lan: false,
-            mesh: Mesh::default(),
-            feed: Feed::default(),
-            master: None,
-            verified: VecDeque::new(),
-            spare: Ring::new(0),
-            spare_headers: BTreeMap::new(),
-            has_player: false,
-            loaded: VecDeque::new(),
-            wanted: Vec::new(),
-            left: BTreeSet::new(),
-            assigned: Vec::new(),
+            ticks: Ticks::default(),
+            counters: Counters::default(),
             tracks: Vec::new(),
             ring: Ring::new(config.ring_bytes),
             links: BTreeMap::new(),
-            separated: BTreeMap::new(),
-            fetches: BTreeMap::new(),
-            next_fetch: 0,
-            ignores_ranges: false,
-            had_outage: false,
-            lease: Lease::new(config.default_lease),
-            cdn_speed: CdnSpeed::default(),
+            assignment: assignment::Orders::default(),
+            statements: statements::Statements::new(),
+            player: player::Player::default(),
+            cdn: fetching::Cdn::new(config.default_lease),
+            line: links::Line::default(),
+            turn: serving::Turn::new(),
             uplink: Uplink::new(config.upload_is_limited),
             overload: Overload::default(),
-            served: PeerId(0),
-            counters: Counters::default(),
-            first_tree_byte: None,
-            first_cdn_byte: None,
             config,
         }
     }
@@ -194,7 +127,7 @@ impl RelayEngine {
         let (is_routine, held) = (!is_due && self.is_routine(&event), self.ring.bytes());
         match event {
             Event::SessionWelcomed(welcome) => self.on_welcome(welcome),
-            Event::SessionLost => self.mesh.cdn = CdnAccess::Open,
+            Event::SessionLost => self.assignment.mesh.cdn = CdnAccess::Open,
             Event::Assignment { assignment, upload_bps } => {
                 self.on_assignment(assignment, upload_bps)
             }
@@ -206,12 +139,12 @@ impl RelayEngine {
             Event::Buffered { peer, bytes } => self.on_buffered(peer, bytes),
             Event::Feed(event) => self.on_feed(event),
             Event::Fetch { id, update } => self.on_fetch(id, update),
-            Event::Player { is_present } => self.has_player = is_present,
+            Event::Player { is_present } => self.player.is_present = is_present,
             Event::PlayerWants { object, within } => self.on_player_wants(object, within),
             Event::PlayerFetches { object } => self.on_player_fetches(object),
             Event::PlayerMeasured { length, latency, transfer } => {
-                self.cdn_speed.on_head(latency, true, self.now);
-                self.cdn_speed.on_transfer(length, transfer);
+                self.cdn.speed.on_head(latency, true, self.now);
+                self.cdn.speed.on_transfer(length, transfer);
             }
             Event::PlayerSeeks(place) => self.on_player_seeks(place),
             Event::PlayerLoaded(body) => self.on_player_loaded(body),
@@ -220,7 +153,7 @@ impl RelayEngine {
             Event::Timeout => {}
             Event::TimeoutAfter(delay) => self.uplink.note_scheduling(delay, self.now),
         }
-        if self.dirty || self.now >= self.next_tick.min(self.last_tick + TICK_AGAIN) {
+        if self.ticks.is_dirty || self.now >= self.ticks.next.min(self.ticks.last + TICK_AGAIN) {
             self.tick();
         } else if is_routine && self.ring.bytes() == held {
             return;
@@ -238,18 +171,18 @@ impl RelayEngine {
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Duration> {
         let uplink = self.uplink.ready_at();
-        Some(uplink.map_or(self.next_tick, |at| at.min(self.next_tick)))
+        Some(uplink.map_or(self.ticks.next, |at| at.min(self.ticks.next)))
     }
 
     /// Makes all decisions that depend on time or on changed conditions.
     fn tick(&mut self) {
-        self.dirty = false;
+        self.ticks.is_dirty = false;
         (0..self.tracks.len()).for_each(|t| self.play(t));
         self.tend_overload();
-        if self.now.as_secs() > self.last_tick.as_secs() {
+        if self.now.as_secs() > self.ticks.last.as_secs() {
             self.update_needed_upload();
         }
-        self.last_tick = self.now;
+        self.ticks.last = self.now;
         self.uplink.tend(self.now);
         self.tend_links();
         self.sync_links();
@@ -275,13 +208,13 @@ impl RelayEngine {
         }
         let since = |at| self.now.saturating_sub(at);
         // Without links, relaying is not the cause. Pages are often busy while they load.
-        let late = if self.links.is_empty() { Duration::ZERO } else { since(self.next_tick) };
-        self.overload.on_tick(late, since(self.last_tick), self.now);
+        let late = if self.links.is_empty() { Duration::ZERO } else { since(self.ticks.next) };
+        self.overload.on_tick(late, since(self.ticks.last), self.now);
         let is_low =
             |it: &Track| it.tree_flowed && !it.bypass && it.buffer(self.now) < it.margin() * 2;
         // Alone, a viewer would take a shared line away from its neighbours in the LAN.
         let may_leave = self.overload.is_busy()
-            || self.mesh.cdn == CdnAccess::Open
+            || self.assignment.mesh.cdn == CdnAccess::Open
                 && !self.links.values().any(|link| self.is_in_lan(link));
         if may_leave && !self.links.is_empty() && self.tracks.iter().any(is_low) {
             self.overload.on_low_buffer(self.uplink.is_exhausted(), self.now);
@@ -295,7 +228,7 @@ impl RelayEngine {
         let alive = up.map(|link| link.liveness.timeout(self.now)).min();
         // Wait at least a millisecond, so that a link that stays dead does not cause a busy loop.
         let soonest = self.now + Duration::from_millis(1);
-        self.next_tick = alive.map_or(tick, |at| at.min(tick)).max(soonest);
+        self.ticks.next = alive.map_or(tick, |at| at.min(tick)).max(soonest);
     }
 
     /// Evicts old objects.
@@ -345,7 +278,7 @@ impl RelayEngine {
             stripes.map(|(number, stripe)| self.held_edge(track, number, stripe))
         });
         Held {
-            generation: Some(self.generation).filter(|it| *it != Generation::default()),
+            generation: Some(self.assignment.generation).filter(|it| *it != Generation::default()),
             edges: edges.collect(),
         }
     }
@@ -370,7 +303,7 @@ impl RelayEngine {
     pub fn snapshot(&self, now: Duration) -> Snapshot {
         let now = self.now.max(now);
         Snapshot {
-            generation: self.generation,
+            generation: self.assignment.generation,
             counters: self.counters,
             playout: self.playout(now),
             tracks: self.tracks.iter().flat_map(|it| self.snapshot_track(it)).collect(),
@@ -378,16 +311,16 @@ impl RelayEngine {
             is_shifted: self.is_shifted(),
             span: self.span(),
             ring_bytes: self.ring.bytes(),
-            cdn_bps: self.cdn_speed.current_bps(now),
-            cdn_ignores_ranges: self.ignores_ranges,
+            cdn_bps: self.cdn.speed.current_bps(now),
+            cdn_ignores_ranges: self.cdn.ignores_ranges,
             // For the orchestrator, 0 means that nothing was measured.
             upload_bps: self.uplink.spare_bps().min(if self.overload.takes_children(now) {
                 u64::MAX
             } else {
                 1
             }),
-            first_tree_byte: self.first_tree_byte,
-            first_cdn_byte: self.first_cdn_byte,
+            first_tree_byte: self.line.first_byte,
+            first_cdn_byte: self.cdn.first_byte,
         }
     }
 
@@ -441,7 +374,7 @@ impl RelayEngine {
             peer,
             up: link.is_ready(),
             alive: link.is_ready() && link.health(self.now) == Health::Alive,
-            child: self.children.contains(&peer),
+            child: self.assignment.children.contains(&peer),
             rtt: link.liveness.rtt(),
             buffered_bytes: link.in_flight,
         }

@@ -16,7 +16,8 @@ impl RelayEngine {
         let Some(object) = self.ring.get_mut(&key) else { return };
         let mut asked = Vec::new();
         for (peer, link) in &mut self.links {
-            let is_behind = self.tracks[t].shift.is_some() && !self.mesh.suppliers.contains(peer);
+            let is_behind =
+                self.tracks[t].shift.is_some() && !self.assignment.mesh.suppliers.contains(peer);
             if !link.is_ready() || is_behind || object.offers.contains_key(peer) {
                 continue;
             }
@@ -33,7 +34,7 @@ impl RelayEngine {
 
     pub(super) fn on_have(&mut self, peer: PeerId, key: ObjectKey, chunks: Bytes) {
         if let Some(offer) = self.ring.get_mut(&key).and_then(|it| it.offers.get_mut(&peer)) {
-            self.dirty |= *offer == Offer::Sought;
+            self.ticks.is_dirty |= *offer == Offer::Sought;
             *offer = Offer::Chunks(chunks);
         }
     }
@@ -57,7 +58,7 @@ impl RelayEngine {
         if !was_asked || self.links.get(&peer).is_some_and(|link| !link.advertises) {
             object.offers.insert(peer, Offer::Refused);
         }
-        self.dirty = true;
+        self.ticks.is_dirty = true;
     }
 
     /// Sends a HAVE for each sought object whose chunks have changed.

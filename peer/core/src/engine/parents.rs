@@ -46,7 +46,8 @@ impl RelayEngine {
         let (track, since) = (&mut self.tracks[t], self.now);
         let Some(index) = track.index else { return };
         // Without a start, the parent would send a segment that the player may have.
-        let waits = self.has_player && track.start.is_none() && since < track.since + SILENT_AFTER;
+        let waits =
+            self.player.is_present && track.start.is_none() && since < track.since + SILENT_AFTER;
         let from = track.start.and(track.newest).map(|newest| newest.behind());
         let (stripes, is_idle) =
             (track.stripe_count(), self.ring.wanted_of(index).next().is_none());
@@ -131,13 +132,14 @@ impl RelayEngine {
             is_root || !is_informed || track.bypass || track.is_overdue(self.now)
         };
         // On a slow line, the first of the feed's statements would end the need for the newer ones.
-        let is_catching_up = self.feed.open && !self.feed.caught_up;
-        let wanted = self.incarnation.is_some()
+        let is_catching_up = self.statements.feed.open && !self.statements.feed.caught_up;
+        let wanted = self.assignment.incarnation.is_some()
             && (is_catching_up || self.tracks.is_empty() || self.tracks.iter().any(needs));
-        if wanted == self.feed.wanted {
+        if wanted == self.statements.feed.wanted {
             return;
         }
-        self.feed = super::Feed { wanted, ..super::Feed::default() };
+        self.statements.feed =
+            super::statements::Feed { wanted, ..super::statements::Feed::default() };
         if wanted {
             self.commands.push_back(Command::OpenFeed);
         } else {

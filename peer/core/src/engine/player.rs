@@ -3,9 +3,10 @@
 //! Invariant: a viewer without children asks the CDN for nothing while its player fetches by itself.
 
 use core::time::Duration;
+use std::collections::VecDeque;
 
+use bytes::Bytes;
 use espalier_media::ObjectKey;
-use espalier_protocol::CdnAccess;
 
 use crate::command::Publication;
 use crate::ring::{Object, Status};
@@ -17,6 +18,14 @@ use super::RelayEngine;
 const UNLISTED_AFTER: u32 = 8;
 /// The number of failed requests after which an overdue object is given up, if the origin no longer lists it.
 const MAX_FAILURES: u32 = 5;
+
+/// What the engine knows of the player, apart from its place in each track.
+#[derive(Debug, Default)]
+pub(super) struct Player {
+    pub(super) is_present: bool,
+    /// The newest downloads of a time-shifted player that are not signed yet.
+    pub(super) loaded: VecDeque<Bytes>,
+}
 
 impl RelayEngine {
     pub(super) fn on_player_wants(&mut self, key: ObjectKey, within: Option<Duration>) {
@@ -35,7 +44,7 @@ impl RelayEngine {
             (object.is_asked_for, object.needed_at) = (true, allowed.map(|time| now + time));
         }
         self.follow_player(t, key, within, true);
-        let init = self.ring.init_of(&key).filter(|_| !self.has_player);
+        let init = self.ring.init_of(&key).filter(|_| !self.player.is_present);
         for key in init.into_iter().chain([key]).chain(self.start_with_player(t, key)) {
             self.begin(t, key);
         }
@@ -59,7 +68,7 @@ impl RelayEngine {
         within: Option<Duration>,
         is_served: bool,
     ) {
-        self.dirty = true;
+        self.ticks.is_dirty = true;
         let Some(object) = self.ring.get(&key).filter(|_| key.is_played()) else { return };
         let track = &mut self.tracks[t];
         track.is_served = is_served;
@@ -84,26 +93,6 @@ impl RelayEngine {
         known.filter(|it| it.is_played() && (key..start).contains(it)).collect()
     }
 
-    /// Returns whether an object is worth a request to the CDN. While the engine serves the player,
-    /// parts and repairs do not wait for its next request.
-    pub(super) fn is_needed(&self, t: usize, key: &ObjectKey) -> bool {
-        let track = &self.tracks[t];
-        !self.has_player
-            || track.forwards()
-            || self.mesh.cdn == CdnAccess::Seed && track.is_served
-            || track.is_served && (track.is_in_parts() || !track.is_root())
-            || self.ring.get(key).is_some_and(|it| it.is_asked_for)
-    }
-
-    /// Returns whether the CDN's bytes may differ again, so that the player would download them a second time.
-    pub(super) fn leaves_to_player(&self, t: usize, object: &Object) -> bool {
-        let track = &self.tracks[t];
-        self.has_player
-            && self.now < track.mismatches_until
-            && !object.holds_any()
-            && !track.stripes.iter().any(|it| it.is_root && it.forwards())
-    }
-
     /// Gives up an object that is no longer listed and that nobody delivers, or an overdue one that the
     /// player has skipped.
     pub(super) fn drop_if_hopeless(&mut self, t: usize, key: ObjectKey) {
@@ -115,12 +104,12 @@ impl RelayEngine {
         let is_old = now >= object.arrived + track.target() * UNLISTED_AFTER;
         let has_failed = object.failed_fetches >= MAX_FAILURES || is_old && key.is_played();
         let is_gone = has_failed
-            && !self.fetches.values().any(|it| it.object == key)
+            && !self.cdn.fetches.values().any(|it| it.object == key)
             && !track.is_listed(&key).unwrap_or(!is_old)
             && self.time_left(t, &key).is_zero();
         let is_passed = track.asked > Some(key) && object.failed_fetches < MAX_FAILURES;
         let is_skipped = is_passed && key.is_played() && !object.is_asked_for;
-        let is_needed = self.is_needed(t, &key) || track.shift.is_some();
+        let is_needed = self.interest(t, &key).is_needed() || track.shift.is_some();
         // A child that arrives later must not make a root fetch all that its player has left out.
         if is_gone || is_skipped || !is_needed && (is_old || track.is_root()) {
             self.counters.objects_missed += u64::from(is_needed);
@@ -132,7 +121,7 @@ impl RelayEngine {
     pub(super) fn give_up(&mut self, object: ObjectKey, status: Status) {
         self.track_of(object.track).into_iter().for_each(|t| self.withdraw_all(t, object));
         self.ring.release(&object, status);
-        self.dirty = true;
+        self.ticks.is_dirty = true;
         self.publish(match status == Status::Lost {
             true => Publication::Lost { object },
             false => Publication::Evicted { object },
@@ -145,7 +134,7 @@ impl RelayEngine {
         let (track, at) = (&self.tracks[t], self.tracks[t].playout.position(self.now));
         let is_ahead = |it: &&Object| Some(it.position + it.descriptor().duration) > at;
         let wanted = track.index.into_iter().flat_map(|index| self.ring.wanted_of(index));
-        let needed = wanted.filter(|key| key.is_played() && self.is_needed(t, key));
+        let needed = wanted.filter(|key| key.is_played() && self.interest(t, key).is_needed());
         let awaited = |key: &ObjectKey| {
             self.ring.get(key).filter(|object| object.is_asked_for || track.asked <= Some(*key))
         };

@@ -72,7 +72,10 @@ impl RelayEngine {
             }
             Frame::Seek { object } => {
                 link.downstream.seek(object);
-                if self.config.has_disk && self.mesh.takers.contains(&peer) && self.lacks(&object) {
+                if self.config.has_disk
+                    && self.assignment.mesh.takers.contains(&peer)
+                    && self.lacks(&object)
+                {
                     self.commands.push_back(crate::Command::Restore(object));
                 }
                 self.advertise();
@@ -90,7 +93,7 @@ impl RelayEngine {
         self.counters.bytes_from_peers += length;
         self.uplink.receive(length);
         if self.is_reading() {
-            self.cdn_speed.on_bytes(length, self.now);
+            self.cdn.speed.on_bytes(length, self.now);
         }
         let Some(t) = self.track_of(key.track) else {
             self.on_unexpected(peer, length);
@@ -100,7 +103,7 @@ impl RelayEngine {
         if !is_parent {
             self.counters.bytes_from_standby += length;
         }
-        self.dirty |= self.tracks[t].hear(peer);
+        self.ticks.is_dirty |= self.tracks[t].hear(peer);
         self.start_from_data(t, key);
         let Some(object) = self.ring.get(&key) else {
             self.on_unexpected(peer, length);
@@ -174,7 +177,7 @@ impl RelayEngine {
                 return self.fail_link(peer, LinkState::Corrupt, &format!("object {key}: {error}"));
             }
         };
-        self.first_tree_byte.get_or_insert(self.now);
+        self.line.first_byte.get_or_insert(self.now);
         self.tracks[t].tree_flowed = true;
         self.accept(t, key, index, bytes, Some(Source::Peer(peer)));
     }
@@ -208,7 +211,7 @@ impl RelayEngine {
         *count += source.map_or(0, |_| length);
         object.claims[index.0 as usize] = claim;
         object.grown_at = self.now;
-        self.dirty |= !core::mem::replace(&mut track.has_flowed, true);
+        self.ticks.is_dirty |= !core::mem::replace(&mut track.has_flowed, true);
         let is_complete = object.status() == Status::Complete;
         if object.listed {
             self.publish(Publication::Chunk { object: key, index, bytes });
@@ -227,7 +230,7 @@ impl RelayEngine {
         // The player fetches an unread object. A root must count as fed, or it would never get a child.
         self.tracks[t].has_flowed |= object.descriptor().is_unread;
         self.counters.objects_completed += 1;
-        self.dirty = true;
+        self.ticks.is_dirty = true;
         if let Some(from) = object.listed.then_some(object.from) {
             self.publish(Publication::Complete { object: key, at: self.now, from });
         }

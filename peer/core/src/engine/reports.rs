@@ -29,8 +29,8 @@ impl RelayEngine {
         let parent = stripe.parent().or(stripe.assigned.parent);
         let (source, state) = if stripe.is_root {
             // A root whose player fetches by itself downloads nothing until it has a child.
-            let is_fed =
-                track.has_flowed || self.has_player && !track.is_served && track.start.is_some();
+            let is_fed = track.has_flowed
+                || self.player.is_present && !track.is_served && track.start.is_some();
             (Source::Cdn, is_fed.then_some(SourceState::Flowing))
         } else if let Some(peer) = parent.filter(|it| self.is_alive(*it) || self.is_opening(*it)) {
             (
@@ -54,7 +54,7 @@ impl RelayEngine {
             if self.tracks[t].stripes[at].reported.replace((source, state)) != Some((source, state))
             {
                 let (peer, track) = (self.config.peer, self.tracks[t].name.clone());
-                let generation = Some(self.generation);
+                let generation = Some(self.assignment.generation);
                 let report = SourceReport { peer, track, stripe, source, state, generation };
                 self.commands.push_back(Command::ReportSource(report));
             }
@@ -79,7 +79,7 @@ impl RelayEngine {
         let (descriptor, now) = (object.descriptor(), self.now);
         // No parent is to blame for a downlink that does not carry the stream.
         if self.is_peak(descriptor)
-            || self.cdn_speed.transfer_time(descriptor, now) > descriptor.duration
+            || self.cdn.speed.transfer_time(descriptor, now) > descriptor.duration
         {
             return;
         }

@@ -32,6 +32,19 @@ const MAX_FRAMES: usize = 1_024;
 /// The number of a track's newest objects that show its rate.
 const RATED: usize = 10;
 
+/// Whose turn it is at the uplink.
+#[derive(Debug)]
+pub(super) struct Turn {
+    /// The child that was served last.
+    served: PeerId,
+}
+
+impl Turn {
+    pub(super) fn new() -> Self {
+        Self { served: PeerId(0) }
+    }
+}
+
 impl RelayEngine {
     /// Tells the uplink what one child of the tracks without stripes needs.
     ///
@@ -112,7 +125,7 @@ impl RelayEngine {
                 && is_receiving()
         };
         // At a full origin, no buffer fills until the untried uplinks take part.
-        let waits = self.uplink.is_unproven() && self.mesh.cdn == CdnAccess::Open;
+        let waits = self.uplink.is_unproven() && self.assignment.mesh.cdn == CdnAccess::Open;
         self.uplink.is_slow() && track.is_pressed || waits && is_short()
     }
 
@@ -149,7 +162,7 @@ impl RelayEngine {
     /// one. Returns whether nothing is left to send to them for now.
     fn serve_in_turn(&mut self, children: &[PeerId]) -> bool {
         let was_served = |peer: &&PeerId| {
-            **peer < self.served || **peer == self.served && !self.is_amid_chunk(**peer)
+            **peer < self.turn.served || **peer == self.turn.served && !self.is_amid_chunk(**peer)
         };
         let mut turn = children.iter().take_while(was_served).count();
         let mut idle = 0;
@@ -165,7 +178,7 @@ impl RelayEngine {
                 idle = 0;
                 self.probe_uplink();
                 self.send_next(peer);
-                self.served = peer;
+                self.turn.served = peer;
                 turn += usize::from(!self.is_amid_chunk(peer));
             } else {
                 if self.uplink.is_paused() {
@@ -175,7 +188,7 @@ impl RelayEngine {
             }
         }
         // There may be more to send. Continue at the next event, which is requested at once.
-        self.next_tick = self.now;
+        self.ticks.next = self.now;
         false
     }
 
@@ -187,15 +200,15 @@ impl RelayEngine {
 
     /// Returns whether a child receives a track from this peer, by assignment or by subscription.
     pub(super) fn depends(&self, peer: PeerId) -> bool {
-        self.active_children.iter().any(|(_, _, child)| *child == peer)
+        self.assignment.active_children.iter().any(|(_, _, child)| *child == peer)
             || self.links.get(&peer).is_some_and(|link| !link.downstream.subscriptions().is_empty())
     }
 
     /// Returns whether a peer may receive chunks from this peer. A former child may for a while.
     pub(super) fn serves(&self, peer: PeerId) -> bool {
-        let is_allowed = self.mesh.serves_all
-            || self.children.contains(&peer)
-            || self.mesh.takers.contains(&peer);
+        let is_allowed = self.assignment.mesh.serves_all
+            || self.assignment.children.contains(&peer)
+            || self.assignment.mesh.takers.contains(&peer);
         self.links
             .get(&peer)
             .is_some_and(|link| link.is_ready() && (is_allowed || link.closing_at.is_some()))
@@ -260,7 +273,7 @@ impl RelayEngine {
             .map(|(peer, link)| (*peer, link.in_flight))
             .collect();
         if let Some(peer) = self.uplink.turn(&neighbours) {
-            self.uplink.begin(self.cdn_speed.bps().unwrap_or(u64::MAX), self.now);
+            self.uplink.begin(self.cdn.speed.bps().unwrap_or(u64::MAX), self.now);
             // Only a second neighbour can show that a late answer was the first one's fault.
             let rtt = self.links[&peer].liveness.rtt().filter(|_| neighbours.len() > 1);
             let nonce = self.uplink.ping(rtt, self.now);

@@ -42,7 +42,7 @@ impl RelayEngine {
             let places = self.tracks.iter().filter_map(|it| Some(it.shift.as_ref()?.place.clone()));
             self.commands.push_back(Command::MoveFeed(places.collect()));
         }
-        self.dirty = true;
+        self.ticks.is_dirty = true;
     }
 
     /// Returns the track of a place. A new one replaces all live tracks, and the one of its kind.
@@ -70,11 +70,11 @@ impl RelayEngine {
 
     /// Returns to the live stream.
     pub(super) fn end_shift(&mut self) {
-        self.loaded.clear();
+        self.player.loaded.clear();
         if self.is_shifted() {
             (0..self.tracks.len()).rev().for_each(|t| self.drop_track(t));
             self.clear_spare();
-            self.feed = super::Feed::default();
+            self.statements.feed = super::statements::Feed::default();
             self.commands.push_back(Command::CloseFeed);
         }
     }
@@ -88,7 +88,7 @@ impl RelayEngine {
         track.asked = track.asked.filter(|_| before.is_some()).max(Some(key));
         if before.is_none() {
             track.since = self.now;
-            self.verified.clear();
+            self.statements.forget_verified();
         }
         let is_useless = |(other, object): &(&ObjectKey, &Object)| {
             let is_near = other.sequence.abs_diff(key.sequence) <= Place::AHEAD;
@@ -107,8 +107,8 @@ impl RelayEngine {
             self.ring.forget(&key);
             self.ring.insert(key, statement, self.now);
             self.list(key);
-            let loaded = core::mem::take(&mut self.loaded).into_iter();
-            self.loaded = loaded.filter(|it| !self.adopt_body(key, it)).collect();
+            let loaded = core::mem::take(&mut self.player.loaded).into_iter();
+            self.player.loaded = loaded.filter(|it| !self.adopt_body(key, it)).collect();
         }
     }
 
@@ -136,12 +136,12 @@ impl RelayEngine {
         if keys.into_iter().any(|key| self.adopt_body(key, &body)) {
             return;
         }
-        self.loaded.push_back(body);
-        while self.loaded.len() as u64 > Place::AHEAD * 4
-            || self.loaded.iter().map(|it| it.len() as u64).sum::<u64>()
+        self.player.loaded.push_back(body);
+        while self.player.loaded.len() as u64 > Place::AHEAD * 4
+            || self.player.loaded.iter().map(|it| it.len() as u64).sum::<u64>()
                 > self.config.ring_bytes / 2
         {
-            self.loaded.pop_front();
+            self.player.loaded.pop_front();
         }
     }
 
@@ -151,13 +151,13 @@ impl RelayEngine {
         else {
             return;
         };
-        let mut bytes: u64 = self.loaded.iter().map(|it| it.len() as u64).sum();
+        let mut bytes: u64 = self.player.loaded.iter().map(|it| it.len() as u64).sum();
         for (_, object) in self.ring.of_track(asked.track).filter(|it| *it.0 > asked) {
             let chunks = (0..object.chunk_count()).map(|it| object.chunk(ChunkIndex(it)).cloned());
             bytes += object.bytes();
             let fits = object.holds_any() && bytes <= self.config.ring_bytes / 2;
             let chunks = chunks.collect::<Option<Vec<_>>>().filter(|_| fits);
-            self.loaded.extend(chunks.map(|it| Bytes::from(it.concat())));
+            self.player.loaded.extend(chunks.map(|it| Bytes::from(it.concat())));
         }
     }
 
@@ -203,7 +203,7 @@ impl RelayEngine {
         for (index, bytes) in chunks {
             self.ring.store(&key, index, bytes);
         }
-        self.dirty = true;
+        self.ticks.is_dirty = true;
     }
 
     /// Returns what the peer has of its video, or else of its first track.
@@ -214,7 +214,7 @@ impl RelayEngine {
         let mut objects = self.ring.of_track(at.track);
         let oldest =
             objects.find(|(key, it)| key.epoch == at.epoch && key.is_played() && it.holds_any());
-        let loaded = at.sequence.saturating_sub(Place::AHEAD.min(self.loaded.len() as u64));
+        let loaded = at.sequence.saturating_sub(Place::AHEAD.min(self.player.loaded.len() as u64));
         let began = track.shift.as_ref().and_then(|it| it.located).map_or(0, |it| it.1);
         let first = oldest.map_or(loaded, |it| it.0.sequence.min(loaded)).max(began);
         Some(Span { track: at.track, first, position: at.sequence })

@@ -1,11 +1,13 @@
 //! Handles statements: verifies each one once, stores it, publishes it and relays it.
 
 use core::hash::{Hash as _, Hasher as _};
+use std::collections::{BTreeMap, VecDeque};
 use std::hash::DefaultHasher;
 
 use bytes::Bytes;
 use espalier_media::{
-    ChunkIndex, MasterHeader, ObjectKey, SignedStatement, Statement, StatementError,
+    ChunkIndex, MasterHeader, ObjectKey, SignedStatement, Statement, StatementError, TrackIndex,
+    TrustedKeys,
 };
 
 use espalier_protocol::{LinkState, PeerId};
@@ -23,18 +25,58 @@ const MAX_VERIFIED: usize = 4_096;
 /// The number of segments whose descriptors are kept for a track that the peer does not receive.
 const MAX_SPARE: usize = 64;
 
+/// What the peer knows of the signer's statements, apart from those about its tracks.
+#[derive(Debug)]
+pub(super) struct Statements {
+    pub(super) keys: TrustedKeys,
+    pub(super) feed: Feed,
+    pub(super) master: Option<SignedStatement>,
+    /// The hashes of recently verified statements, so that copies need no second verification, and
+    /// the objects that they describe.
+    verified: VecDeque<(u64, Option<ObjectKey>)>,
+    /// Descriptors from the open feed about tracks that the peer does not receive.
+    spare: Ring,
+    spare_headers: BTreeMap<TrackIndex, SignedStatement>,
+}
+
+/// The state of the signer's feed.
+#[derive(Debug, Default)]
+pub(super) struct Feed {
+    pub(super) wanted: bool,
+    pub(super) open: bool,
+    pub(super) caught_up: bool,
+}
+
+impl Statements {
+    pub(super) fn new() -> Self {
+        Self {
+            keys: TrustedKeys::default(),
+            feed: Feed::default(),
+            master: None,
+            verified: VecDeque::new(),
+            spare: Ring::new(0),
+            spare_headers: BTreeMap::new(),
+        }
+    }
+
+    /// Lets the statements that have been seen be accepted again.
+    pub(super) fn forget_verified(&mut self) {
+        self.verified.clear();
+    }
+}
+
 impl RelayEngine {
     pub(super) fn on_feed(&mut self, event: FeedEvent) {
-        self.dirty = true;
+        self.ticks.is_dirty = true;
         match event {
             FeedEvent::Opened => {
-                self.feed.open = true;
-                self.feed.caught_up = false;
+                self.statements.feed.open = true;
+                self.statements.feed.caught_up = false;
                 self.clear_spare();
             }
             FeedEvent::Lost => {
-                self.feed.open = false;
-                self.feed.caught_up = false;
+                self.statements.feed.open = false;
+                self.statements.feed.caught_up = false;
             }
             FeedEvent::Statement(encoded) => self.on_statement(encoded, None),
             FeedEvent::Announce { object, uri, byte_range } => {
@@ -42,7 +84,7 @@ impl RelayEngine {
             }
             FeedEvent::Located(key) => self.on_located(key),
             FeedEvent::CaughtUp => {
-                self.feed.caught_up = true;
+                self.statements.feed.caught_up = true;
                 (0..self.tracks.len()).for_each(|t| self.start_at_newest(t));
             }
         }
@@ -53,12 +95,12 @@ impl RelayEngine {
         let mut hasher = DefaultHasher::new();
         encoded.hash(&mut hasher);
         let hash = hasher.finish();
-        let known = self.verified.iter().find(|(known, _)| *known == hash);
+        let known = self.statements.verified.iter().find(|(known, _)| *known == hash);
         if let Some((_, about)) = known.copied() {
             self.hear_of(about, from);
             return;
         }
-        match SignedStatement::decode(encoded, &self.keys) {
+        match SignedStatement::decode(encoded, &self.statements.keys) {
             Ok(statement) => {
                 let taken =
                     statement.statement().track().is_none_or(|t| self.track_of(t).is_some());
@@ -79,16 +121,16 @@ impl RelayEngine {
     }
 
     fn remember(&mut self, hash: u64, about: Option<ObjectKey>) {
-        if self.verified.len() == MAX_VERIFIED {
-            self.verified.pop_front();
+        if self.statements.verified.len() == MAX_VERIFIED {
+            self.statements.verified.pop_front();
         }
-        self.verified.push_back((hash, about));
+        self.statements.verified.push_back((hash, about));
     }
 
     /// Records that a peer sent an object's descriptor.
     fn hear_of(&mut self, object: Option<ObjectKey>, from: Option<PeerId>) {
         if let (Some(t), Some(peer)) = (object.and_then(|it| self.track_of(it.track)), from) {
-            self.dirty |= self.tracks[t].hear(peer);
+            self.ticks.is_dirty |= self.tracks[t].hear(peer);
         }
     }
 
@@ -106,7 +148,7 @@ impl RelayEngine {
     }
 
     fn take_statement(&mut self, statement: SignedStatement) {
-        self.dirty = true;
+        self.ticks.is_dirty = true;
         match statement.statement() {
             Statement::Master(master) => {
                 let revision = master.revision;
@@ -121,13 +163,18 @@ impl RelayEngine {
                     let key = descriptor.key;
                     self.take_descriptor(t, key, statement);
                 }
-                None => self.keep_spare(statement),
+                None => {
+                    if self.player.is_present {
+                        self.publish(Publication::Overheard(statement.shared_statement()));
+                    }
+                    self.keep_spare(statement);
+                }
             },
         }
     }
 
     pub(super) fn master_header(&self) -> Option<&MasterHeader> {
-        match self.master.as_ref()?.statement() {
+        match self.statements.master.as_ref()?.statement() {
             Statement::Master(master) => Some(master),
             Statement::Track(_) | Statement::Object(_) => None,
         }
@@ -138,7 +185,7 @@ impl RelayEngine {
             return;
         }
         self.publish(Publication::Header(statement.shared_statement()));
-        self.master = Some(statement.clone());
+        self.statements.master = Some(statement.clone());
         if let Statement::Master(master) = statement.statement() {
             self.tracks.iter_mut().for_each(|track| track.resolve(master));
         }
@@ -158,22 +205,22 @@ impl RelayEngine {
 
     fn keep_spare(&mut self, statement: SignedStatement) {
         if let Some(key) = statement.statement().as_object().map(|it| it.key) {
-            self.spare.insert(key, statement, self.now);
-            self.spare.prune(key.track, MAX_SPARE);
+            self.statements.spare.insert(key, statement, self.now);
+            self.statements.spare.prune(key.track, MAX_SPARE);
         } else if let Some(track) = statement.statement().track() {
-            self.spare_headers.insert(track, statement);
+            self.statements.spare_headers.insert(track, statement);
         }
     }
 
     pub(super) fn clear_spare(&mut self) {
-        self.spare = Ring::new(0);
-        self.spare_headers.clear();
+        self.statements.spare = Ring::new(0);
+        self.statements.spare_headers.clear();
     }
 
     /// Keeps the newest statements about a track that the peer leaves, in case it returns to it. The
     /// feed does not repeat them while it is open.
     pub(super) fn keep_statements_of(&mut self, track: &Track) {
-        let Some(index) = track.index.filter(|_| self.feed.open) else { return };
+        let Some(index) = track.index.filter(|_| self.statements.feed.open) else { return };
         let descriptors = self.ring.of_track(index).map(|(_, it)| it.statement());
         let kept: Vec<_> = track.header.iter().chain(descriptors).cloned().collect();
         kept.into_iter().for_each(|statement| self.keep_spare(statement));
@@ -184,15 +231,17 @@ impl RelayEngine {
     pub(super) fn take_spare(&mut self) {
         // These statements are old. Clear `caught_up`, so that playback starts only when the newest
         // of them is known.
-        let caught_up = core::mem::take(&mut self.feed.caught_up);
+        let caught_up = core::mem::take(&mut self.statements.feed.caught_up);
         let mut kept = Vec::new();
         for index in self.tracks.iter().filter_map(|track| track.index) {
-            kept.extend(self.spare_headers.remove(&index));
-            kept.extend(self.spare.of_track(index).map(|(_, it)| it.statement().clone()));
-            self.spare.forget_track(index);
+            kept.extend(self.statements.spare_headers.remove(&index));
+            kept.extend(
+                self.statements.spare.of_track(index).map(|(_, it)| it.statement().clone()),
+            );
+            self.statements.spare.forget_track(index);
         }
         kept.into_iter().for_each(|statement| self.take_statement(statement));
-        self.feed.caught_up = caught_up;
+        self.statements.feed.caught_up = caught_up;
         if caught_up {
             (0..self.tracks.len()).for_each(|t| self.start_at_newest(t));
         }
@@ -234,7 +283,7 @@ impl RelayEngine {
         let is_past = key.is_played() && track.is_listed(&key) == Some(false);
         if track.is_wanted(&key) && !is_past {
             self.admit(t, key);
-        } else if self.feed.caught_up {
+        } else if self.statements.feed.caught_up {
             // The first object of a new channel arrives after the feed has sent all its current
             // statements.
             self.start_at_newest(t);
@@ -277,7 +326,7 @@ impl RelayEngine {
     /// Starts to receive an object. A player asks for the init section if it lacks it.
     fn admit(&mut self, t: usize, key: ObjectKey) {
         self.begin(t, key);
-        if let Some(init) = self.ring.init_of(&key).filter(|_| !self.has_player) {
+        if let Some(init) = self.ring.init_of(&key).filter(|_| !self.player.is_present) {
             self.begin(t, init);
         }
     }
@@ -298,7 +347,7 @@ impl RelayEngine {
         let Some(newest) = self.tracks[t].newest.filter(|_| self.tracks[t].start.is_none()) else {
             return;
         };
-        if self.has_player {
+        if self.player.is_present {
             return self.start_at(t, newest.behind());
         }
         // A player cannot start with a part in the middle of a segment.

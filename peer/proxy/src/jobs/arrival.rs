@@ -28,6 +28,12 @@ impl Arrival {
         Self { chunks: VecDeque::new(), missing: places.collect(), grown_at: state.now }
     }
 
+    /// Returns whether the CDN has failed to send the next chunk to the relay engine.
+    pub(super) fn has_failed(&self, state: &State) -> bool {
+        let next = self.missing.front().and_then(|(key, _)| state.store.as_ref()?.object(*key));
+        next.is_some_and(|object| object.has_failed)
+    }
+
     /// Returns whether the object is complete, once it is or the relay engine has given it up.
     pub(super) fn poll(&mut self, state: &State) -> Poll<bool> {
         while let Some((key, index)) = self.missing.front() {

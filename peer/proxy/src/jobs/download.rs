@@ -16,7 +16,7 @@ use super::refresh::Refresh;
 use crate::command::{Command, DownloadSource};
 use crate::event::{DownloadEnd, DownloadId};
 use crate::state::State;
-use crate::urls::server;
+use crate::urls::{server, with_query};
 
 #[derive(Debug)]
 pub(crate) struct Download {
@@ -52,6 +52,7 @@ impl Download {
             self.phase = match &mut self.phase {
                 Phase::Locating(locate) => {
                     let Some(url) = ready!(locate.poll(state)) else {
+                        self.fail(state);
                         return self.finish(state, DownloadSource::Unlisted);
                     };
                     match self.expected_copy(state) {
@@ -87,10 +88,11 @@ impl Download {
         match end {
             DownloadEnd::Complete { length, time } => state.rate.measured(length, time, state.now),
             DownloadEnd::Failed(failure) => {
+                self.fail(state);
                 let is_own = matches!(self.phase, Phase::Running { is_own: true, .. });
                 let name = playlist_of(state, self.request.object);
                 let name = name.filter(|_| is_own && failure.has_expired())?;
-                let phase = Phase::Renewing(Refresh::new(state, &name, &Asked::default()));
+                let phase = Phase::Renewing(Refresh::new(state, &name, &Asked::own(state)));
                 return Some(Self { phase, ..self });
             }
             DownloadEnd::Cancelled => {}
@@ -108,10 +110,16 @@ impl Download {
     }
 
     fn run(&self, state: &mut State, url: String) -> Phase {
+        let url = with_query(&url, &state.player.query);
         let is_own = url != self.request.uri;
         state.commands.push_back(Command::Download(self.id, DownloadSource::Url(url)));
         let cdn = players_cdn(state, &self.request);
         Phase::Running { is_own, cdn, requests: state.player.requests }
+    }
+
+    /// Lets a request that waits for the object go to the CDN.
+    fn fail(&self, state: &mut State) {
+        state.store.iter_mut().for_each(|store| store.fail(self.request.object));
     }
 
     fn finish(&self, state: &mut State, source: DownloadSource) -> Poll<()> {

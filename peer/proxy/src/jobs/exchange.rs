@@ -119,7 +119,10 @@ fn route(state: &mut State, path: &str, asked: &Asked, is_head: bool) -> Result<
         ["steering.json"] => Steer::new(state, asked).map(Route::Steering),
         ["-", signature, uri, _] => Forward::new(state, signature, uri, asked).map(Route::Forward),
         [name, "index.m3u8"] => Ok(Route::Playlist(Playlist::new(state, name, asked))),
-        [name, file] => Media::new(state, name, file, asked, !is_head).map(Route::Media),
+        [name, file] => {
+            state.player.query = asked.plain().query;
+            Media::new(state, name, file, asked, !is_head).map(Route::Media)
+        }
         _ => Err(NOT_FOUND),
     }
 }

@@ -50,7 +50,7 @@ impl Locate {
         let phase = if !has_player && state.config.source.is_none() {
             Phase::Exhausted
         } else if state.playlists.catalogue.master.is_none() {
-            Phase::Entering(Enter::new(state, &Asked::default(), false))
+            Phase::Entering(Enter::new(state, &Asked::own(state), false))
         } else {
             Phase::Pausing(state.now)
         };
@@ -96,7 +96,7 @@ impl Locate {
         if is_fresh {
             return Phase::Looking;
         }
-        Phase::Refreshing(Refresh::new(state, &name, &Asked::default()))
+        Phase::Refreshing(Refresh::new(state, &name, &Asked::own(state)))
     }
 
     /// Returns the URL, or else what to do next.
@@ -159,9 +159,12 @@ fn find(state: &State, name: &str, object: ObjectKey, uri: &str) -> Option<Strin
     let urls = Urls::default();
     let changes =
         |url: &str| urls.differences(url, &newest.uri).into_iter().map(|found| found.field);
+    // The newest parts may all belong to one segment.
+    let earlier = listed().find(|entry| entry.key.sequence != newest.key.sequence);
     let counters: BTreeSet<_> = listed()
         .chain(own.listing.segments().rev())
         .take(COMPARED)
+        .chain(earlier)
         .filter(|entry| entry.discontinuity_sequence == newest.discontinuity_sequence)
         .flat_map(|entry| changes(&entry.uri))
         .collect();

@@ -31,7 +31,7 @@ use crate::failure::{Failure, NOT_FOUND};
 use crate::listing::LOCAL;
 use crate::state::State;
 use crate::uploads;
-use crate::urls::with_query;
+use crate::urls::{server, split, with_query};
 
 /// A segment within so many target durations of the end of its playlist may still be on its way to the CDN.
 const UPLOADING: u32 = 4;
@@ -68,7 +68,7 @@ struct Listed {
 
 #[derive(Debug)]
 enum Phase {
-    Offering(Offer),
+    Offering(Box<Offer>),
     /// The tree has until this time for an init section that its playlist has listed.
     AwaitingInit(Offered, Duration),
     Requesting {
@@ -96,7 +96,9 @@ impl Media {
             format!("_HLS_msn={sequence}&_HLS_part={}", key.part)
         });
         let is_new = known.is_none_or(|listing| listing.get(key).is_none());
-        let reload = asked.with(query.unwrap_or_default());
+        let reload = asked.with(
+            [state.player.query.clone(), query.unwrap_or_default()].join("&").trim_matches('&'),
+        );
         Ok(Self {
             playlist: playlist.to_owned(),
             key,
@@ -125,7 +127,7 @@ impl Media {
         let own = rendition.listing.get(self.key)?.clone();
         state.remember(&own.uri, self.asked.headers());
         let phase = match Wanted::new(state, &self.playlist, &own).filter(|_| self.is_played) {
-            Some(wanted) => Phase::Offering(Offer::new(state, wanted)),
+            Some(wanted) => Phase::Offering(Box::new(Offer::new(state, wanted))),
             None => await_init(state, &self.playlist, &own).unwrap_or(Phase::Declined),
         };
         Some(Listed {
@@ -138,6 +140,12 @@ impl Media {
             phase,
         })
     }
+}
+
+/// Returns whether a redirect has led to another file, as an ad's reporting URL does. One that keeps the path
+/// only chooses a server.
+fn leads_elsewhere(requested: &str, answered: &str) -> bool {
+    !split(answered).0.ends_with(&split(requested).0[server(requested).len()..])
 }
 
 /// Asks the tree for an init section, if the tree's playlist has listed it.
@@ -273,8 +281,9 @@ impl Listed {
             }
         };
         let wanted = self.declined.take().filter(|_| self.partial().is_none());
-        let witness =
-            wanted.map(|wanted| Witness::new(wanted, head.url != self.uri, sent_at, state.now));
+        let witness = wanted.map(|wanted| {
+            Witness::new(wanted, leads_elsewhere(&self.uri, &head.url), sent_at, state.now)
+        });
         (answer, Some(Transfer::from_cdn(&self.uri, position, end, call, witness)))
     }
 }

@@ -40,15 +40,26 @@ pub(crate) use self::check::CdnCheck;
 pub(crate) use self::download::Download;
 pub(crate) use self::exchange::Exchange;
 pub(crate) use self::sample::Excerpt;
+use crate::state::State;
 
-/// What a player has sent beside the path. The proxy's own requests have neither.
-#[derive(Debug, Clone, Default)]
+/// What a player has sent beside the path. The proxy's own requests have no headers.
+#[derive(Debug, Clone)]
 struct Asked {
     headers: Option<Arc<HeaderMap>>,
     query: String,
 }
 
 impl Asked {
+    /// Returns a request of the proxy itself.
+    fn own(state: &State) -> Self {
+        Self { headers: None, query: state.player.query.clone() }
+    }
+
+    /// Returns the same request without what concerns only one reload of a playlist.
+    fn plain(&self) -> Self {
+        self.without(&["_HLS_", "CMCD="])
+    }
+
     fn headers(&self) -> Option<&HeaderMap> {
         self.headers.as_deref()
     }

@@ -12,7 +12,7 @@ use std::task::{Poll, ready};
 use std::time::Duration;
 
 use espalier_media::{Descriptor, ObjectKey, Place};
-use espalier_peer_core::Event;
+use espalier_peer_core::{Event, SILENT_AFTER};
 
 use super::arrival::Arrival;
 use super::sample::Sample;
@@ -108,10 +108,11 @@ impl Offer {
                     return Poll::Ready(offered.settle(state, is_equal));
                 }
                 Phase::Arriving(offered) => {
-                    let is_complete = offered.arrival.poll(state);
-                    // With long segments, the engine may still have time.
-                    let is_usable = ready!(state.by(self.began_at + HEAD_WAIT, is_complete));
-                    return Poll::Ready(offered.settle(state, is_usable != Some(false)));
+                    let is_complete = offered.poll(state, &self.wanted);
+                    let is_complete = ready!(state.by(self.began_at + HEAD_WAIT, is_complete));
+                    let is_usable =
+                        is_complete.unwrap_or_else(|| offered.may_begin(state, &self.wanted));
+                    return Poll::Ready(offered.settle(state, is_usable));
                 }
             };
             let Some(next) = next else { return Poll::Ready(None) };
@@ -179,6 +180,25 @@ impl Offer {
 }
 
 impl Offered {
+    /// Returns whether the object is complete, once it is or there is no point in waiting. If the CDN has
+    /// failed the relay engine, the player must see that while it has time to retry or to change its CDN.
+    fn poll(&mut self, state: &State, wanted: &Wanted) -> Poll<bool> {
+        let is_complete = self.arrival.poll(state);
+        if self.arrival.has_failed(state) && has_cdn(state, wanted) {
+            Poll::Ready(false)
+        } else {
+            is_complete
+        }
+    }
+
+    /// Returns whether to begin the response although bytes are missing, as those of a long segment may be.
+    /// From then on, the player can no longer get the CDN's error.
+    fn may_begin(&self, state: &State, wanted: &Wanted) -> bool {
+        let is_flowing =
+            !self.arrival.chunks.is_empty() && state.now < self.arrival.grown_at + SILENT_AFTER;
+        is_flowing || !has_cdn(state, wanted)
+    }
+
     fn settle(&mut self, state: &mut State, is_usable: bool) -> Option<Self> {
         if !is_usable {
             leave_to_player(state, self.object.key);
@@ -189,6 +209,12 @@ impl Offered {
     }
 }
 
+/// Returns whether the CDN is an alternative to the tree: it is open to the viewer, and has sent the playlist.
+fn has_cdn(state: &State, wanted: &Wanted) -> bool {
+    !state.store.as_ref().is_some_and(|store| store.is_cdn_closed)
+        && !state.playlists.fallback.is_active(&wanted.playlist)
+}
+
 /// Returns whether the viewer's URL has the bytes of an object.
 fn compare(
     state: &mut State,
@@ -197,7 +223,8 @@ fn compare(
     sample: &mut Sample,
 ) -> Poll<bool> {
     let ends = sample.poll(state);
-    if !ready!(offered.arrival.poll(state)) {
+    // The CDN has failed, which says nothing about its bytes.
+    if ends == Poll::Ready(None) || !ready!(offered.poll(state, wanted)) {
         return Poll::Ready(false);
     }
     let chunks = offered.arrival.chunks.iter();
@@ -238,8 +265,9 @@ fn seek(
 
 fn place(state: &State, wanted: &Wanted) -> Option<Place> {
     // Another player may watch live through this proxy.
-    let is_free = state.player.demand.wanted(state.now)?.is_empty() && !state.is_marked();
-    state.store.as_ref().filter(|_| is_free)?;
+    let is_free = state.player.demand.wanted(state.now)?.is_empty() && !state.cannot_share();
+    let is_preview = state.player.demand.is_preview(&wanted.position, state.now);
+    state.store.as_ref().filter(|_| is_free && !is_preview)?;
     let track = state.playlists.catalogue.track(&wanted.playlist)?;
     Some(Place::of_url(track.index, &wanted.request.url, wanted.request.range))
 }

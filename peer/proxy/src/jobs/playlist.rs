@@ -27,6 +27,9 @@ use crate::state::State;
 pub(super) const STALE: Duration = Duration::from_secs(60);
 /// For how many target durations a blocking reload is held.
 const HELD: u32 = 3;
+/// How long a playlist is held back while nothing of its newest segment arrives. If the CDN hangs, the player
+/// learns of it so much later.
+const SILENT_HOLD: Duration = Duration::from_millis(800);
 /// How many segments after the newest one it may wait for.
 const MAX_AHEAD: u64 = 2;
 
@@ -94,7 +97,9 @@ impl Playlist {
                 }
                 Phase::Arriving(arrival, until) => {
                     let arrived = arrival.poll(state);
-                    ready!(state.by(*until, arrived));
+                    let since =
+                        if arrival.chunks.is_empty() { self.began_at } else { arrival.grown_at };
+                    ready!(state.by((since + SILENT_HOLD).min(*until), arrived));
                     Phase::Ready
                 }
                 Phase::Ready => return Poll::Ready(Ok(std::mem::take(&mut self.text))),
@@ -170,7 +175,7 @@ fn await_newest(state: &State, name: &str) -> Option<Phase> {
     let until = state.now + patience;
     Some(Phase::Describing(
         Box::new(Wanted::new(state, name, newest)?),
-        Question::new(until),
+        Question::new(until.min(state.now + SILENT_HOLD)),
         until,
     ))
 }

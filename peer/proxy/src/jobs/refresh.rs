@@ -46,7 +46,7 @@ enum Phase {
 impl Refresh {
     pub(super) fn new(state: &mut State, name: &str, asked: &Asked) -> Self {
         let phase = if state.playlists.catalogue.master.is_none() {
-            Phase::Opening(Open::new(state, &asked.with("")))
+            Phase::Opening(Open::new(state, &asked.plain()))
         } else {
             first_phase(state, name, asked)
         };
@@ -136,7 +136,7 @@ impl OwnRefresh {
                 if outcome == Err(Failure::Status(StatusCode::BAD_REQUEST))
                     && is_next(state, name, asked)
                 {
-                    *self = Self::WithoutWaiting(Reload::new(state, name, &asked.with("")));
+                    *self = Self::WithoutWaiting(Reload::new(state, name, &asked.plain()));
                     return self.poll(state, name, asked);
                 }
                 outcome
@@ -146,7 +146,7 @@ impl OwnRefresh {
                 let entered = enter.poll(state);
                 ready!(state.by(*until, entered));
                 follow_move(state, name);
-                *self = Self::Renewed(Reload::new(state, name, &asked.with("")));
+                *self = Self::Renewed(Reload::new(state, name, &asked.plain()));
                 return self.poll(state, name, asked);
             }
             Self::Renewed(reload) => return reload.poll(state, name),
@@ -154,7 +154,7 @@ impl OwnRefresh {
         if !takes_renewal(state, name, outcome.as_ref().is_err_and(Failure::has_expired)) {
             return Poll::Ready(outcome);
         }
-        *self = Self::Renewing(Enter::new(state, &asked.with(""), true), state.now + RENEWAL);
+        *self = Self::Renewing(Enter::new(state, &asked.plain(), true), state.now + RENEWAL);
         self.poll(state, name, asked)
     }
 }

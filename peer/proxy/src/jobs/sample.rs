@@ -11,6 +11,7 @@ use http::StatusCode;
 use super::wanted::Wanted;
 use crate::calls::Pending;
 use crate::state::State;
+use crate::urls::with_query;
 
 /// How many bytes are sampled at the start of an object, where its headers are, and at the end.
 const HEAD: u64 = 2_048;
@@ -63,7 +64,8 @@ impl Excerpt {
         let start = wanted.request.range.map_or(0, |range| range.offset);
         let Some(offset) = bytes.start.checked_add(start) else { return Self::Done(None) };
         let range = ByteRange { offset, length: bytes.end - bytes.start };
-        let call = state.fetch(&wanted.request.url, Some(range.http_value()));
+        let call = state
+            .fetch(&with_query(&wanted.request.url, &state.player.query), Some(range.http_value()));
         Self::Loading { call, kind: wanted.position.kind, length: range.length, answered_at: None }
     }
 

@@ -89,8 +89,11 @@ fn decide(state: &mut State, wanted: &Wanted) -> Option<Verdict> {
         request.url = nearest_base(master, request.url, &newest.uri);
     }
 
+    // A viewer that has left the track still learns whether its bytes are the signed ones again.
+    let overheard = store.overheard(track.index, position.key.kind);
+    let signed = if overheard.is_empty() { &objects } else { &overheard };
     let matcher = state.matchers.entry(position.kind).or_default();
-    let has_proved = matcher.weigh(&objects, |body, objects| store.equal(body, objects));
+    let has_proved = matcher.weigh(signed, |body, objects| store.equal(body, objects));
     let is_proving = has_proved && !matcher.lacks_ranges && matcher.proven_url().is_some();
     let verdict = matcher.decide(&request, &objects);
     let is_free = objects.last().is_none_or(|last| last.is_unread || store.is_silent(last.key));
@@ -98,7 +101,9 @@ fn decide(state: &mut State, wanted: &Wanted) -> Option<Verdict> {
     let read = objects.iter().rev().take_while(|object| !object.is_unread);
     let received = read.filter(|object| store.has_received(object.key));
     let is_early = position.behind > received.map(|object| object.duration).sum::<Duration>();
-    if is_proving || is_free || is_early {
+    if is_proving {
+        state.player.presence.proved();
+    } else if is_free || is_early {
         state.player.presence.taken();
     }
     // The first name of a period or of an ad cannot be foreseen, but it may well be the signer's.

@@ -31,7 +31,7 @@ impl Wanted {
         let request = Requested {
             url: own.uri.clone(),
             range: own.byte_range,
-            has_credentials: state.identifies_viewer(&own.uri),
+            has_credentials: state.identifies_viewer(&own.uri) || !state.player.query.is_empty(),
             date_ms: own.program_date_time_ms,
             discontinuity: own.discontinuity_sequence,
         };
@@ -59,6 +59,7 @@ impl Wanted {
     /// Records the request. Returns when the player needs the media.
     pub(super) fn record(&self, state: &mut State) -> Duration {
         let now = state.now;
+        state.matcher(self.position.kind).requested(&self.request);
         let player = &mut state.player;
         let estimated = player.demand.requested(&self.playlist, self.position, now);
         player.requests += 1;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use espalier_media::{MasterHeader, Track, TrackIndex, TrackKind, hls};
+use espalier_media::hls;
 
 use crate::catalogue::Catalogue;
 

@@ -7,7 +7,6 @@ use espalier_media::{ByteRange, ChunkHashes, Descriptor, ObjectKey, TrackIndex};
 use serde_json::Value;
 
 use crate::matcher::{Evidence, Matcher, Requested, Verdict};
-use crate::urls::Urls;
 
 #[test]
 fn the_matcher_agrees_with_the_vectors() {
@@ -69,13 +68,13 @@ fn run(matcher: &mut Matcher, track: &mut Vec<Arc<Descriptor>>, step: &Value, n:
         }),
         "refute" => matcher.sampled(request, object, false),
         "ignore" => {
-            matcher.urls =
-                Urls::ignoring(&serde_json::from_value::<Vec<_>>(step["parts"].clone()).unwrap())
+            matcher.ignore(&serde_json::from_value::<Vec<_>>(step["parts"].clone()).unwrap())
         }
         "lack_ranges" => matcher.lacks_ranges = true,
         "marked" => return matcher.is_marked().into(),
         "own_url" => return matcher.own_url(&request.url).into(),
         "match" => {
+            matcher.requested(&request);
             return Value::String(match matcher.decide(&request, track) {
                 Verdict::Serve(it) => format!("serve {}", it.key.sequence),
                 Verdict::Sample(it) => format!("sample {}", it.key.sequence),

@@ -316,7 +316,8 @@ impl Cdn {
         }
         if host != "edge" && (self.draw.redirects || request.url.path().contains("/pod/")) {
             let query = request.url.query().map(|query| format!("?{query}")).unwrap_or_default();
-            let location = format!("http://edge{}{query}", request.url.path());
+            let location =
+                format!("http://edge{}{query}", request.url.path().replace("/pod/", "/creative/"));
             return Some(Reply::new(StatusCode::FOUND, "").with(LOCATION, &location));
         }
         let content = self.draw.content(caller.user, item);

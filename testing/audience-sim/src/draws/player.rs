@@ -65,6 +65,7 @@ enum Wanted {
 /// What a player has got.
 #[derive(Debug, Default)]
 pub(super) struct Seen {
+    pub(super) is_preview: bool,
     pub(super) plays: Vec<Play>,
     /// The requests that have failed: when they were open, and their status unless they timed out.
     pub(super) errors: Vec<(std::ops::Range<Duration>, Option<u16>)>,
@@ -85,7 +86,13 @@ pub(super) struct Play {
 
 impl Player {
     pub(super) fn new(user: u64, entry: String, level: usize) -> Self {
-        Self { user, entry, level, ..Self::default() }
+        Self {
+            user,
+            entry,
+            level,
+            seen: Seen { is_preview: level > 0, ..Seen::default() },
+            ..Self::default()
+        }
     }
 
     fn peer(&self) -> PeerId {
@@ -236,12 +243,15 @@ impl Player {
 
     fn on_playlist(&mut self, draw: &Draw, open: &Open, response: &Response) {
         if self.variants.is_empty() {
-            let master =
-                hls::parse_master(&response.body(), &open.url).expect("invariant: it is valid");
-            let urls = |track: hls::DeclaredTrack| {
-                [track.uri].into_iter().chain(track.backup_uris).collect()
-            };
-            self.variants = master.tracks.into_iter().map(urls).collect();
+            let text = response.text();
+            let base = Url::parse(&open.url).expect("invariant: the URL is valid");
+            let uris = text.lines().filter(|line| !line.starts_with('#'));
+            let urls: Vec<String> =
+                uris.filter_map(|uri| Some(base.join(uri).ok()?.into())).collect();
+            // All renditions at the first CDN come before those at the second.
+            let of_level =
+                |level| urls.iter().skip(level).step_by(RATES_BPS.len()).cloned().collect();
+            self.variants = (0..RATES_BPS.len()).map(of_level).collect();
             return;
         }
         let known = self.playlist.take().map(|(playlist, _)| playlist);

@@ -5,10 +5,12 @@ use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
 
+use espalier_media::archive::ADVANCE;
+
 use super::draw::{Act, Draw, Token};
 use super::player::{Play, Seen};
 use super::run::Outcome;
-use super::stream::{BEGIN, Content, SEGMENT, Variant};
+use super::stream::{BEGIN, Content, RATES_BPS, SEGMENT, Variant};
 
 /// How much longer a player may stall than alone.
 const LATER: Duration = Duration::from_secs(1);
@@ -30,7 +32,7 @@ pub enum Property {
     /// It stalls at most a second longer than alone.
     NoLater,
     /// Viewers and signer read at most 5 % more from the CDN than the audience alone, apart from one copy of
-    /// what is watched live.
+    /// what is watched live, and from the segments that the archive hashes in advance.
     NoDearer,
     /// Five segments after any event, neighbours that play the same bytes read one copy of them. A viewer
     /// that cannot share says why, and says so no longer than it is true.
@@ -64,8 +66,8 @@ impl Draw {
         assert_eq!(self.wrong_answer(&alone), None, "the CDN alone fails in {self:?}");
         let found = [
             (Property::SameAnswers, self.wrong_answer(&with)),
-            (Property::NoLater, longer_stall(&with, &alone)),
-            (Property::NoDearer, higher_cost(&with, &alone)),
+            (Property::NoLater, self.longer_stall(&with, &alone)),
+            (Property::NoDearer, self.higher_cost(&with, &alone)),
             (
                 Property::SharingComesBack,
                 self.stale_verdict(&with).or_else(|| self.unshared(&with)),
@@ -94,6 +96,33 @@ impl Draw {
         })
     }
 
+    fn longer_stall(&self, with: &Outcome, alone: &Outcome) -> Option<String> {
+        // A player asks a CDN that hangs again after its own timeout. How soon that is after the CDN's return
+        // depends on when the last good answer came, and that differs between the runs by up to a segment.
+        let waits_for_timeout =
+            self.second_cdn.is_none() && self.outage.as_ref().is_some_and(|outage| outage.hangs);
+        let later = LATER + SEGMENT * u32::from(waits_for_timeout);
+        let mut players = with.seen.iter().zip(&alone.seen);
+        let ((user, with), (_, alone)) =
+            players.find(|((_, with), (_, alone))| with.stalled > alone.stalled + later)?;
+        Some(format!(
+            "user{user} stalls for {:.1?}, and alone for {:.1?}",
+            with.stalled, alone.stalled
+        ))
+    }
+
+    fn higher_cost(&self, with: &Outcome, alone: &Outcome) -> Option<String> {
+        let mut acts = self.visits.iter().flat_map(|visit| &visit.acts);
+        let is_shifted = self.is_recording || acts.any(|(_, act)| matches!(act, Act::Seek(_)));
+        let segments = ADVANCE * (self.visits.len() as u64 - 1).isqrt();
+        let archived = if is_shifted { segments * SEGMENT.as_secs() } else { 0 };
+        // When the run ends, a root has downloaded what its delayed playlist has yet to list.
+        let advance = (archived + self.delay) * RATES_BPS[0] / 8;
+        let most = alone.cdn_bytes * (100 + DEARER) / 100 + advance;
+        (with.cdn_bytes > most)
+            .then(|| format!("the CDN sends {} %", with.cdn_bytes * 100 / alone.cdn_bytes))
+    }
+
     fn stale_verdict(&self, outcome: &Outcome) -> Option<String> {
         let user = outcome.marked.first().filter(|_| !self.is_watermarked)?;
         Some(format!("user{user} still says that the stream is marked"))
@@ -102,10 +131,12 @@ impl Draw {
     /// Looks for a segment or part that settled neighbours have read more than once.
     fn unshared(&self, outcome: &Outcome) -> Option<String> {
         let upsets = self.upsets(outcome);
+        // Behind live, a viewer shares only its main player's rendition.
+        let may_share = |(user, seen): &&(u64, Seen)| {
+            !(outcome.unsampled.contains(user) || seen.is_preview && self.is_recording)
+        };
         let mut plays = BTreeMap::<Content, Vec<(u64, Play)>>::new();
-        for (user, seen) in
-            outcome.seen.iter().filter(|(user, _)| !outcome.unsampled.contains(user))
-        {
+        for (user, seen) in outcome.seen.iter().filter(may_share) {
             seen.plays
                 .iter()
                 .for_each(|play| plays.entry(play.content).or_default().push((*user, *play)));
@@ -122,13 +153,17 @@ impl Draw {
                 .map(|sent| sent.length)
                 .sum();
             let copies = bytes as f64 / self.bytes(*content).len() as f64;
-            (is_quiet && last - first < NEAR && plays.len() > 1 && copies > 1.7).then(|| {
-                format!(
-                    "at {first:.1?}, {} viewers read {:?} {copies:.1} times",
-                    plays.len(),
-                    content.item
-                )
-            })
+            (is_quiet
+                && last - first < NEAR
+                && plays.iter().any(|(user, _)| *user != plays[0].0)
+                && copies > 1.7)
+                .then(|| {
+                    format!(
+                        "at {first:.1?}, {} viewers read {:?} {copies:.1} times",
+                        plays.len(),
+                        content.item
+                    )
+                })
         });
         // A player that could switch measures its CDN now and then.
         let unshared: Vec<_> = unshared.collect();
@@ -143,8 +178,10 @@ impl Draw {
             || self.has_idle_cookie
             || self.second_cdn == Some(super::SecondCdn::SignedApart);
         let proofs = if has_credentials { PROOFS } else { 0 };
+        // The tree delivers what is live, which a player with a delayed playlist has yet to reach.
+        let delay = Duration::from_secs(self.delay);
         let after = |time: Range<Duration>, proofs: u32| {
-            time.start..time.end + SEGMENT * (COMEBACK + proofs)
+            time.start..time.end + delay + SEGMENT * (COMEBACK + proofs)
         };
         let mut upsets = Vec::new();
         for visit in &self.visits {
@@ -175,17 +212,4 @@ impl Draw {
 
 fn second(number: u64) -> Duration {
     BEGIN.saturating_add(Duration::from_secs(number))
-}
-
-fn longer_stall(with: &Outcome, alone: &Outcome) -> Option<String> {
-    let mut players = with.seen.iter().zip(&alone.seen);
-    let ((user, with), (_, alone)) =
-        players.find(|((_, with), (_, alone))| with.stalled > alone.stalled + LATER)?;
-    Some(format!("user{user} stalls for {:.1?}, and alone for {:.1?}", with.stalled, alone.stalled))
-}
-
-fn higher_cost(with: &Outcome, alone: &Outcome) -> Option<String> {
-    let percent = with.cdn_bytes * 100 / alone.cdn_bytes;
-    (with.cdn_bytes * 100 > alone.cdn_bytes * (100 + DEARER))
-        .then(|| format!("the CDN sends {percent} %"))
 }

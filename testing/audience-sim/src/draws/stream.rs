@@ -72,8 +72,8 @@ impl Draw {
         let is_regional =
             |time: &std::ops::Range<i64>| user == 1 && time.contains(&Self::second_of(sequence));
         // Of any three segments, a viewer has at least one that differs from the signer's.
-        let is_marked =
-            user != SIGNER && (mix(user * 7_919 + sequence) % 2 == 0 || sequence % 3 == 0);
+        let is_marked = user != SIGNER
+            && (mix(user * 7_919 + sequence).is_multiple_of(2) || sequence.is_multiple_of(3));
         let variant = if self.is_ad(sequence) {
             Variant::Ad(user)
         } else if self.regional.as_ref().is_some_and(is_regional) {

@@ -1,3 +1,4 @@
 //! Compares simulated viewers with the same viewers on the CDN alone.
 
+mod draws;
 mod scenes;

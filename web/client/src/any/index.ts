@@ -147,7 +147,7 @@ export class AnyPlayer extends EventTarget {
     const idleness = this.screen.look(this.loadsMedia && !this.removed.signal.aborted);
     this.measures.look(this.supply.plainBytes, this.installation.isAnswering);
     if (this.since !== this.screen.since && !this.supply.crowd.isNewcomer)
-      this.supply.use = new Use();
+      this.supply.proxy.use = new Use();
     this.since = this.screen.since;
     if (this.screen.live && !this.removed.signal.aborted && !mistakeIn(this.target))
       this.finder?.look(this.since, this.viewer.hasSession);
@@ -164,7 +164,7 @@ export class AnyPlayer extends EventTarget {
       this.options.onPlaying?.();
     }
     this.viewer.setConsent(this.obstacle === undefined ? this.consent : "off", this.obstacle);
-    if (this.isInTree && (this.options.worker || this.supply.use.isUnseen(performance.now())))
+    if (this.isInTree && (this.options.worker || this.supply.proxy.use.isUnseen(performance.now())))
       this.useWorker();
     if (this.usesWorker) this.installation.tell(this.intake.places);
   }
@@ -205,14 +205,15 @@ export class AnyPlayer extends EventTarget {
 
   /** Why the viewer would receive the stream in vain. */
   private get uselessness(): string | undefined {
-    if (this.supply.has("isMarked")) return "the stream is marked per viewer";
+    if (this.supply.proxy.has("isMarked")) return "the stream is marked per viewer";
     const now = performance.now();
-    const isNeeded = this.supply.use.isNeeded(now, this.isInTree);
+    const isNeeded = this.supply.proxy.use.isNeeded(now, this.isInTree);
     return (this.useless = isNeeded ? undefined : (this.useless ?? this.whyUnused(now)));
   }
 
   private whyUnused(now: number): string {
-    const { use, origin, lastUrl } = this.supply;
+    const { origin, proxy } = this.supply;
+    const { use, lastUrl } = proxy;
     if (use.isTooLate)
       return this.explain(
         "too_late",
@@ -225,7 +226,7 @@ export class AnyPlayer extends EventTarget {
         "no_worker",
         `the player reads in a Web Worker, or with a fetch from before this script; for the latter, ${this.workerProblem ?? this.installation.silence}`,
       );
-    if (this.supply.has("lacksRanges"))
+    if (this.supply.proxy.has("lacksRanges"))
       return this.explain(
         "other_stream",
         "the CDN ignores Range, so the viewer's own URLs need viewer_address_parts in the policy",
@@ -243,7 +244,7 @@ export class AnyPlayer extends EventTarget {
     this.usesWorker = true;
     this.installation.install().then(
       () => {
-        this.supply.use.begin(performance.now());
+        this.supply.proxy.use.begin(performance.now());
       },
       (error: unknown) => {
         this.workerProblem = error instanceof Error ? error.message : String(error);
@@ -302,10 +303,10 @@ export class AnyPlayer extends EventTarget {
       return `Espalier takes no part: ${reason}${reason.endsWith("?") ? "" : "."}`;
     if (placeOf(this.viewer).isAlone)
       return "Espalier has joined, but no link to another viewer opens.";
-    const { pause, isUnread } = this.supply.reception;
+    const { pause, isUnread } = this.supply.proxy.reception;
     if (pause) return `Espalier has joined, but ${PAUSES[pause]}.`;
     if (isUnread) return "Espalier has joined, but has nobody to share with.";
-    return this.supply.use.hasTaken
+    return this.supply.proxy.use.hasTaken
       ? "Espalier takes part."
       : "Espalier has joined, but the player has taken nothing from it yet.";
   }

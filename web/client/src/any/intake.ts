@@ -29,7 +29,7 @@ export class Intake {
 
   /** How requests for segments are recognized. */
   get places(): Wanted {
-    const [{ tracks }, endings, folders] = [this.supply, new Set(ENDINGS), new Set<string>()];
+    const [{ tracks }, endings, folders] = [this.supply.proxy, new Set(ENDINGS), new Set<string>()];
     for (const { uri } of tracks.all.flatMap((track) => tracks.objects(track).slice(-1))) {
       const ending = /\.\w+$/.exec(new URL(uri).pathname)?.[0];
       if (ending === undefined) folders.add(new URL(".", uri).href);
@@ -41,8 +41,8 @@ export class Intake {
   /** Notes a request of the page. Returns how to ask for it, if it may be for the channel. */
   take(url: string): ((asked: Asked, port: MessagePort) => void) | undefined {
     if (!isOfInterest(this.places, url)) return undefined;
-    const track = this.supply.requested(url, undefined, this.screen.behind);
-    return track || this.supply.awaits(track) ? this.answer.bind(this, track) : undefined;
+    const track = this.supply.requested({ url }, undefined, this.screen.behind);
+    return track || this.supply.proxy.awaits(track) ? this.answer.bind(this, track) : undefined;
   }
 
   private answer(track: MasterTrack | undefined, asked: Asked, port: MessagePort): void {
@@ -59,11 +59,7 @@ export class Intake {
     const pass = (reply: Reply): void => {
       port.postMessage(reply, reply.type === "bytes" ? [reply.body] : []);
     };
-    const { supply } = this;
-    const pending =
-      track && !supply.awaits(track)
-        ? supply.deliver(track, request, pass)
-        : supply.hold(request, pass);
+    const pending = this.supply.deliver(track, request, pass);
     const close = (): void => {
       clearTimeout(timer);
       pending.cancel();

@@ -5,6 +5,7 @@
 import { lastOf } from "../compat/arrays.js";
 import { reasonOf } from "../compat/signals.js";
 import { joined } from "../players/joined.js";
+import { leadsElsewhere } from "../players/urls.js";
 import type { Asked, Bytes, Reply, Report } from "./messages.js";
 
 /** How long the viewer may take for its first reply, and for each further one, in ms. */
@@ -81,7 +82,12 @@ export class Exchange {
   private async showCopy(response: Response): Promise<void> {
     const began = performance.now();
     const body = await response.arrayBuffer();
-    this.report({ type: "read", body, ms: performance.now() - began, isRedirected: true });
+    this.report({
+      type: "read",
+      body,
+      ms: performance.now() - began,
+      isRedirected: leadsElsewhere(this.request.url, response.url),
+    });
   }
 
   /** Sends the last message. Browsers keep a port until it is closed. */

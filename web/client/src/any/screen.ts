@@ -34,8 +34,11 @@ export class Screen {
   private source = "";
   /** The source that is known to be a recording of the channel. */
   confirmed: string | undefined;
-  /** The first duration that each stream was seen with. */
-  private readonly durations = new WeakMap<HTMLMediaElement, [source: string, duration: number]>();
+  /** The duration that each stream was last seen with, and how often it has grown. */
+  private readonly durations = new WeakMap<
+    HTMLMediaElement,
+    [source: string, duration: number, growths: number]
+  >();
   /** Since when the stream plays. */
   since = 0;
   private searchedAt = 0;
@@ -74,8 +77,11 @@ export class Screen {
     );
     [this.candidate] = byScript;
     const live = byScript
-      .filter((one) => this.isLive(one) || one.currentSrc === this.confirmed)
-      .sort((one, other) => other.clientWidth - one.clientWidth);
+      .filter((one) => this.liveness(one) > 0)
+      .sort(
+        (one, other) =>
+          this.liveness(other) - this.liveness(one) || other.clientWidth - one.clientWidth,
+      );
     const [element = this.element] = live;
     this.playsOnlyRecordings =
       !element &&
@@ -84,11 +90,20 @@ export class Screen {
     [this.element, this.source] = [element, element?.currentSrc ?? ""];
   }
 
-  private isLive(element: HTMLMediaElement): boolean {
+  /** Returns 2 for a live stream, and 1 for what may be one. Players correct a film's duration too, but only once. */
+  private liveness(element: HTMLMediaElement): number {
     const { currentSrc, duration } = element;
-    if (this.durations.get(element)?.[0] !== currentSrc)
-      this.durations.set(element, [currentSrc, duration]);
-    return duration > ENDLESS || duration > (this.durations.get(element)?.[1] ?? 0) + 0.5;
+    const known = this.durations.get(element);
+    const [, before, growths] = known?.[0] === currentSrc ? known : [currentSrc, duration, 0];
+    const hasGrown = duration > before + 0.5;
+    this.durations.set(element, [
+      currentSrc,
+      hasGrown ? duration : before,
+      growths + Number(hasGrown),
+    ]);
+    return duration > ENDLESS || currentSrc === this.confirmed
+      ? 2
+      : Math.min(2, growths + Number(hasGrown));
   }
 
   /** The element on which a live stream plays. */

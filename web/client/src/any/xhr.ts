@@ -4,6 +4,7 @@
  */
 import { listen } from "../compat/signals.js";
 import { joined } from "../players/joined.js";
+import { leadsElsewhere } from "../players/urls.js";
 import type { Exchange } from "./response.js";
 import { MANIFEST } from "./screen.js";
 import { countXhr } from "./traffic.js";
@@ -57,7 +58,7 @@ class Call {
           type: "read",
           body: body.slice(0),
           ms: performance.now() - began,
-          isRedirected: xhr.responseURL !== new URL(this.url, document.baseURI).href,
+          isRedirected: leadsElsewhere(new URL(this.url, document.baseURI).href, xhr.responseURL),
         });
       return body;
     };

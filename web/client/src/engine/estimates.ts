@@ -1,6 +1,6 @@
 /**
  * Estimates when an object is needed, and when each source would deliver a chunk of it.
- * `peer/core/src/engine/estimates.rs` explains the terms. Times are in ms from now.
+ * `peer/core/src/scheduler` explains the terms. Times are in ms from now.
  */
 import { isPlayed, sameKey, type ObjectKey } from "../media/object.js";
 import { isAlive, isInLan, isOpening } from "./links.js";

@@ -2,7 +2,7 @@
  * Reads objects from the CDN. Chunks are verified against the object's descriptor. Those that
  * arrive before it are held back until they can be verified.
  */
-import { compareKeys, sameKey, type ByteRange, type ObjectKey } from "../media/object.js";
+import { compareKeys, type ByteRange, type ObjectKey } from "../media/object.js";
 import { chunkFault, resourceRange } from "../media/statement.js";
 import { Body } from "./cdn.js";
 import type { ChunkRun } from "./frame.js";
@@ -274,10 +274,6 @@ export function tendFetches(e: RelayEngine): void {
     if (silence >= FETCH_SILENCE) {
       e.commands.push({ type: "cancel_fetch", id });
       onFailed(e, id);
-    } else if (silence >= SILENT_AFTER && found.object.kind === "part") {
-      // A part cannot wait for the timeout, so it gets one more request beside this one.
-      const same = [...e.fetches.values()].filter((it) => sameKey(it.object, found.object));
-      if (same.length === 1) e.ring.get(found.object)?.release(id);
     }
   }
   for (const track of e.tracks) tendUnsigned(e, track);

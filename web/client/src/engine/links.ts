@@ -106,8 +106,11 @@ function tendLink(e: RelayEngine, peer: string, link: Link, nonce: bigint): void
  * dead, the planner would keep it away from these neighbours.
  */
 export function closeLinksAfterSleep(e: RelayEngine): void {
-  if (e.now < e.nextTick + DEAD_AFTER) return;
-  for (const [peer] of inOrder(e.links)) failLink(e, peer, "closed", "this peer was asleep");
+  if (e.now < e.nextTick + SILENT_AFTER) return;
+  const hasSleptLong = e.now >= e.nextTick + DEAD_AFTER;
+  for (const [peer, link] of inOrder(e.links))
+    if (hasSleptLong || (link.phase === "up" && link.health(e.now) === "dead"))
+      failLink(e, peer, "closed", "this peer was asleep");
 }
 
 /** Restarts the attempts to reopen links, because offers are lost while there is no session. */

@@ -1,15 +1,14 @@
 /**
- * Answers one request of the player with verified bytes, or lets it go to the CDN. Times are in ms.
+ * Answers one request of the player with verified bytes, or lets it go to the CDN. Pure; times are in ms.
  *
  * An object that is not signed yet is awaited for as long as the player can wait. After that, the engine
  * has the deadline, and decides when to ask the CDN.
  */
 import { lastOf } from "../compat/arrays.js";
-import type { Reply } from "../any/messages.js";
-import type { Espalier } from "../espalier.js";
 import { isInParts } from "../media/object.js";
 import type { Descriptor } from "../media/statement.js";
-import type { Match, Matcher, Requested } from "./matcher.js";
+import type { Context, PlayerRequest } from "./context.js";
+import type { Match, Matcher } from "./matcher.js";
 import { piecesOf } from "./objects.js";
 import type { Rate, Rung } from "./rate.js";
 import { Samples } from "./samples.js";
@@ -32,18 +31,8 @@ const RARER_PROBES = 30;
 /** How many bytes must overlap where the CDN continues a response. */
 const TAIL = 256;
 
-export interface PlayerRequest extends Requested {
-  /** Returns the time until the player needs the response. */
-  readonly deadline: () => number;
-  /** Sends a request for the same URL, as the player would. */
-  readonly send: (init: RequestInit) => Promise<Response>;
-  /** Whether the player is told how long the response took, so that it need not be paced. */
-  readonly isTimeReported?: boolean;
-}
-
 /** What a delivery needs to know of the request's track. */
 export interface Source {
-  readonly viewer: Pick<Espalier, "isUnreadable" | "loaded" | "readFrom" | "want">;
   readonly matcher: Matcher;
   readonly rate: Rate;
   readonly rung: Rung;
@@ -54,8 +43,6 @@ export interface Source {
   readonly flows: () => boolean;
   /** Whether the request is for a segment with which the signer may begin to read the track. */
   readonly mayBeFirst: () => boolean;
-  /** Whether the CDN is full, so that it would not help with a late object. */
-  readonly sparesCdn: () => boolean;
   /** When the last chunk of any object arrived. */
   readonly chunkAt: () => number;
 }
@@ -65,7 +52,10 @@ export type Outcome = "end" | "cdn" | "late";
 
 export class Delivery {
   match: Match;
-  samples: Samples | undefined;
+  outcome: Outcome | undefined;
+  #samples: Samples | undefined;
+  /** Whether the relay engine does not know the present piece. */
+  #isRefused = false;
   /** How many bytes the player has got, and the last of them. */
   sent = 0;
   tail = new Uint8Array();
@@ -77,13 +67,32 @@ export class Delivery {
   #longestSilence = 0;
 
   constructor(
-    private readonly source: Source,
+    private readonly context: Context,
     private readonly request: PlayerRequest,
-    private readonly reply: (reply: Reply) => void,
-    now: number,
+    private readonly source: Source,
   ) {
-    this.#since = now;
+    this.#since = context.now;
     this.match = this.#match();
+  }
+
+  /** Whether the CDN's response for this request could prove nothing new. */
+  get isSettled(): boolean {
+    return this.match.verdict === "serve" || this.sent > 0;
+  }
+
+  refuse(): void {
+    this.#isRefused = true;
+  }
+
+  /** Takes the CDN's samples. There are none if it ignores `Range`. */
+  sampled(bytes: readonly Uint8Array[] | undefined): void {
+    this.source.matcher.lacksRanges ||= !bytes;
+    if (this.#samples) this.#samples.bytes = bytes ?? [];
+  }
+
+  /** Whether the CDN is full, so that it would not help with a late object. */
+  get #sparesCdn(): boolean {
+    return this.context.crowd.sparesCdn;
   }
 
   #match(): Match {
@@ -95,12 +104,15 @@ export class Delivery {
   }
 
   /** Sends what has arrived. Called after each publication and regularly, until it has an outcome. */
-  step(now: number): Outcome | undefined {
+  step(): Outcome | undefined {
     const { request, source } = this;
+    const { now } = this.context;
+    // The CDN has failed, which says nothing about its bytes. The player must see that in time.
+    if (this.#samples?.bytes?.length === 0) return "cdn";
     if (this.match.verdict === "wait") this.match = this.#match();
     const { verdict, object } = this.match;
     const isNew = object && this.sent === 0 && this.#piece.loaded < 0;
-    const rarity = source.sparesCdn() ? RARER_PROBES : 1;
+    const rarity = this.#sparesCdn ? RARER_PROBES : 1;
     if (isNew && source.rate.needsProbe(source.rung, object.durationMs * rarity, now)) return "cdn";
     if (!object || verdict === "wait") return this.#waitAfter(object, now);
     const { known, areAll } = piecesOf(object, request.range, source.objects());
@@ -109,6 +121,7 @@ export class Delivery {
     for (const piece of known.slice(this.#piece.index)) {
       const outcome = this.#want(piece, now) ? this.#send(piece, total, now) : "cdn";
       if (outcome !== "end") return outcome;
+      this.#isRefused = false;
       this.#piece = { ...this.#piece, index: this.#piece.index + 1, loaded: -1, sent: 0 };
       this.#since = now;
     }
@@ -122,26 +135,34 @@ export class Delivery {
 
   /** Whether a wait would keep the player from switching up, and the CDN has room. */
   #hurries(object: Descriptor, now: number): boolean {
-    const { rate, rung, sparesCdn } = this.source;
-    if (sparesCdn()) return false;
+    const { rate, rung } = this.source;
+    if (this.#sparesCdn) return false;
     return !this.request.isTimeReported && !isPart(object) && rate.isClimbing(rung, now);
   }
 
   /** Tells the engine the deadline of a new piece. Returns whether the piece may still come. */
   #want(piece: Descriptor, now: number): boolean {
-    const { viewer, rate, flows } = this.source;
+    const { rate, flows } = this.source;
+    const { viewer, commands } = this.context;
     const [state, loaded] = [this.#piece, viewer.loaded(piece.key)];
     const isNew = state.loaded < 0;
     if (loaded > state.loaded) [state.loaded, state.movedAt] = [loaded, now];
     const isHeld = loaded === piece.length;
-    if (piece.isUnread || (!isHeld && (!flows() || viewer.isUnreadable(piece.key)))) return false;
-    const [spares, kind] = [this.source.sparesCdn(), isPart(piece) ? "part" : "segment"] as const;
+    if (
+      piece.isUnread ||
+      (!isHeld && (!flows() || this.#isRefused || viewer.isUnreadable(piece.key)))
+    )
+      return false;
+    const [spares, kind] = [this.#sparesCdn, isPart(piece) ? "part" : "segment"] as const;
     if (!isNew) return now - state.movedAt < WATCHDOG_MS[spares ? "sparing" : kind];
     state.wantedAt = now;
     // The silence may have begun before the player asked.
     const isBegun = loaded > 0 && !isHeld && this.#isWatched(piece);
     if (isBegun) state.movedAt = this.source.chunkAt();
-    if (this.match.verdict === "sample") this.samples = new Samples(piece, this.request);
+    if (this.match.verdict === "sample") {
+      this.#samples = new Samples(piece.length, !!this.request.range);
+      commands.push(["sample", this.request, this.#samples.ranges]);
+    }
     // The engine allows for the time that the CDN needs, and finishes half a segment early to protect the
     // buffer. Neither may shorten a wait that is limited only for the sake of the player's estimate.
     const margin = Math.max(RESERVE_MS, piece.durationMs / 2);
@@ -150,33 +171,36 @@ export class Delivery {
       this.request.deadline(),
       isHeld || spares || this.source.isShifted || isPart(piece) ? Infinity : patience,
     );
-    return viewer.want(piece.key, within) || isHeld;
+    commands.push(["want", this.request, piece.key, within]);
+    return true;
   }
 
   #send(piece: Descriptor, total: number | undefined, now: number): Outcome | undefined {
-    const { viewer, matcher, rate } = this.source;
-    const [state, { samples }] = [this.#piece, this];
+    const { matcher, rate } = this.source;
+    const { viewer, commands } = this.context;
+    const state = this.#piece;
+    const samples = this.#samples;
     const isHeld = state.loaded === piece.length;
-    if (isHeld && samples?.haveArrived === false)
+    if (isHeld && samples && !samples.bytes)
       return this.#timeLeft(piece, now) > 0 ? undefined : "cdn";
     const isWatched = this.#isWatched(piece);
     const silence = (this.#longestSilence = Math.max(this.#longestSilence, now - state.movedAt));
-    const mayGiveUp = isWatched && !this.source.sparesCdn();
+    const mayGiveUp = isWatched && !this.#sparesCdn;
     const isSilent = mayGiveUp && silence > SILENCE_MS + rate.usualWaitMs;
     // A fast beginning from memory would hide a collapsed connection from the player.
     const sendsEarly = isWatched && !samples && !isSilent;
     const body = (isHeld || sendsEarly) && viewer.readFrom(piece.key, state.sent);
     if (body && samples) {
       const isEqual = samples.confirm(body);
-      if (samples.lacksRanges) matcher.lacksRanges = true;
-      else matcher.sampled(this.request, piece, isEqual);
+      matcher.sampled(this.request, piece, isEqual);
       if (!isEqual) return "cdn";
     }
     if (body) {
       state.sent += body.byteLength;
       this.sent += body.byteLength;
       this.tail = new Uint8Array(body.slice(-TAIL));
-      this.reply({ type: "bytes", body, total, ms: this.#pace(piece, body.byteLength, now) });
+      const ms = this.#pace(piece, body.byteLength, now);
+      commands.push(["reply", this.request, { type: "bytes", body, total, ms }]);
     }
     const [isSent, waited] = [state.sent === piece.length, now - state.wantedAt];
     if (!isSent && !(mayGiveUp && (isSilent || waited > this.#limit(piece, "late")))) return;
@@ -194,7 +218,7 @@ export class Delivery {
     const { rate, rung } = this.source;
     const [ms, { sent, wantedAt }] = [rate.timeFor(piece), this.#piece];
     if (this.request.isTimeReported) {
-      const isLast = isPart(piece) || (this.source.sparesCdn() && sent === piece.length);
+      const isLast = isPart(piece) || (this.#sparesCdn && sent === piece.length);
       const isSlow = isLast && now - wantedAt > this.#limit(piece, "late");
       return isSlow ? now - wantedAt : (ms * bytes) / piece.length;
     }
@@ -217,7 +241,7 @@ export class Delivery {
   /** Returns how long the tree may still take for an object like this one. */
   #timeLeft(object: Descriptor, now: number): number {
     const { rate, rung } = this.source;
-    if (this.source.sparesCdn()) return this.#since + this.#limit(object, "fixed") - now;
+    if (this.#sparesCdn) return this.#since + this.#limit(object, "fixed") - now;
     const fromCdn = Math.min(rate.timeFor(object), object.durationMs / 2);
     const hurries = this.#hurries(object, now);
     const limit = hurries ? fromCdn : this.#limit(object, rung.lower ? "adaptive" : "fixed");

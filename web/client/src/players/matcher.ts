@@ -7,6 +7,9 @@
  * the signed bytes from its own CDN, which also shows how its URLs differ. That evidence holds until
  * the next discontinuity, so ads are never sampled.
  *
+ * Other bytes before that proof may be a watermark, an ad or a regional programme. They raise a {@link Doubt},
+ * which ends when the evidence changes.
+ *
  * Each kind of track needs its own matcher: equal audio says nothing about the video. Init sections
  * never match, because packagers write new ones under the same name.
  */
@@ -23,6 +26,10 @@ import { byAnalogy, type Difference, type Urls } from "./urls.js";
 
 /** How many equal segments a viewer with credentials needs. A/B watermarks agree in every second one. */
 const PROOFS = 6;
+/** Each strike of a doubt asks for as many more, up to so many strikes. */
+const MAX_STRIKES = 4;
+/** A viewer that has left the tree gets no evidence. It tries again after so many requests for each strike. */
+const DOUBTED_REQUESTS = 30;
 /** How many of a track's newest objects are searched. */
 const SEARCHED = 512;
 /** How many responses are kept until their objects are signed. */
@@ -68,11 +75,20 @@ interface Pair {
   readonly isRedirected: boolean;
 }
 
+/** The viewer has got bytes of its own under the channel's names, before it had proved that it gets the same. */
+interface Doubt {
+  /** The last such request. */
+  readonly request: Requested;
+  /** How often these bytes have come back. A watermark keeps doing that, but an ad comes once. */
+  readonly strikes: number;
+  /** For how many more requests the viewer counts as marked. */
+  requestsLeft: number;
+}
+
 export class Matcher {
-  /** Whether the viewer gets bytes of its own under the channel's names. */
-  isMarked = false;
   /** Set if the CDN ignores `Range`, so that no samples can be taken. */
   lacksRanges = false;
+  #doubt: Doubt | undefined;
   #pair: Pair | undefined;
   #proofs = 0;
   #wasProven = false;
@@ -81,6 +97,30 @@ export class Matcher {
   #last: ObjectKey | undefined;
 
   constructor(private readonly urls: Urls) {}
+
+  /** Whether the viewer gets bytes of its own under the channel's names. */
+  get isMarked(): boolean {
+    return (this.#doubt?.requestsLeft ?? 0) > 0;
+  }
+
+  /** Whether the viewer gets the signed bytes, but cannot share them for want of samples. */
+  get cannotSample(): boolean {
+    return this.lacksRanges && !!this.#pair?.fields.size;
+  }
+
+  /** Learns from each request, also from one that the tree has no use for, whether a doubt is outdated. */
+  requested({ url, discontinuity }: Requested): void {
+    const doubt = this.#doubt;
+    if (!doubt) return;
+    doubt.requestsLeft -= 1;
+    if (doubt.strikes > 1) return;
+    if (discontinuity !== doubt.request.discontinuity) this.#doubt = undefined;
+    if (!byAnalogy(url, doubt.request.url, doubt.request.url)) doubt.requestsLeft = 0;
+  }
+
+  get #neededProofs(): number {
+    return PROOFS * (1 + Math.min(this.#doubt?.strikes ?? 0, MAX_STRIKES));
+  }
 
   /** `track` has the descriptors of the track that the request is for, in order. */
   match(request: Requested, track: readonly Descriptor[]): Match {
@@ -236,7 +276,8 @@ export class Matcher {
     const pair = this.#pairFor(request, object);
     const hasOwnUrls = [...(pair?.fields.keys() ?? [])].some((field) => field !== "host");
     return (
-      pair !== undefined && (this.#proofs >= PROOFS || !(hasOwnUrls || request.hasCredentials))
+      pair !== undefined &&
+      (this.#proofs >= this.#neededProofs || !(hasOwnUrls || request.hasCredentials))
     );
   }
 
@@ -248,7 +289,13 @@ export class Matcher {
       fields.set(field, changes || isQuery(field) ? undefined : own);
     }
     if (this.#pair?.object.key.sequence !== object.key.sequence) this.#proofs += 1;
-    this.#wasProven ||= this.#proofs >= PROOFS;
+    // Another CDN may support ranges.
+    if (this.#pair)
+      this.lacksRanges &&=
+        this.urls.field(request.url, "host") === this.urls.field(this.#pair.request.url, "host");
+    const isProven = this.#proofs >= this.#neededProofs;
+    this.#wasProven ||= isProven;
+    if (isProven || !(fields.size || request.hasCredentials)) this.#doubt = undefined;
     this.#pair = { request, object, fields, isRedirected };
   }
 
@@ -259,8 +306,11 @@ export class Matcher {
     // Unread objects and segments in parts have no hashes.
     if (object.length === 0 || (object.byteRange && !request.range)) return true;
     const differences = this.urls.differences(request.url, object.uri);
-    if (request.hasCredentials || differences.some(({ field }) => field !== "host"))
-      this.isMarked ||= !this.#wasProven;
+    const isKnown = request.hasCredentials || differences.some(({ field }) => field !== "host");
+    if (isKnown && !this.#wasProven) {
+      const strikes = (this.#doubt?.strikes ?? 0) + Number(this.#proofs > 0 || !this.isMarked);
+      this.#doubt = { request, strikes, requestsLeft: DOUBTED_REQUESTS * strikes };
+    }
     [this.#pair, this.#proofs] = [undefined, 0];
     return true;
   }

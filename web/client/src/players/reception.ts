@@ -1,17 +1,19 @@
 /**
  * Decides what the trees send the viewer: the tracks that its player requests, unless the player is too far
- * behind live or the connection has no bandwidth to spare. The session stays in both cases.
+ * behind live or the connection has no bandwidth to spare. The session stays in both cases. Pure.
  */
 import { NO_TRACK } from "../engine/types.js";
-import type { Espalier } from "../espalier.js";
+import { isInParts } from "../media/object.js";
 import type { Descriptor, MasterHeader, MasterTrack } from "../media/statement.js";
-import type { Crowd } from "./crowd.js";
+import type { Context } from "./context.js";
 import { Demand } from "./demand.js";
 import { SETTLING_MS, type Rate } from "./rate.js";
 import { REACH_MS, TimeShift } from "./time_shift.js";
 import type { Tracks } from "./tracks.js";
 import type { Use } from "./use.js";
 
+/** How many requests wait for a search at most. */
+const MAX_SEARCHES = 16;
 /** An assignment that lacks a wanted rendition for this long, in ms, is not merely outdated. */
 const ASSIGNED_MS = 3_000;
 
@@ -32,13 +34,16 @@ export class Reception {
   #isNarrow = false;
   /** When a download last showed that the connection limits the player. */
   #limitedAt = -Infinity;
-  #doubt: ReturnType<typeof setTimeout> | undefined;
+  /** When a download beside the tree is so late that the connection must be slow. */
+  doubtAt = Infinity;
+  /** The requests whose tracks are searched for, and the tracks at their time if these were still in use. */
+  #searches: [url: string, followed: readonly MasterTrack[]][] = [];
+  #isTold = false;
 
   constructor(
-    private readonly viewer: Espalier,
+    private readonly context: Context,
     readonly tracks: Tracks,
     private readonly rate: Rate,
-    private readonly crowd: Crowd,
   ) {
     this.#update();
   }
@@ -58,49 +63,80 @@ export class Reception {
     return this.newest.length > 0 && this.newest.every(({ isUnread }) => isUnread);
   }
 
+  /** Whether a track is shared in whole segments, which cannot answer requests for parts. */
+  get hasOnlySegments(): boolean {
+    return this.newest.some(
+      ({ key }) => !isInParts(key.track) && this.context.viewer.loaded(key) > 0,
+    );
+  }
+
+  get isSearching(): boolean {
+    return this.#searches.length > 0;
+  }
+
   get hasNeighbour(): boolean {
-    const { children = [], sources = [] } = this.viewer.statistics() ?? {};
+    const { children = [], sources = [] } = this.context.viewer.statistics() ?? {};
     return children.length > 0 || sources.some(({ source }) => typeof source === "object");
   }
 
   flows({ name }: MasterTrack): boolean {
-    return !!this.viewer.counters && this.#received.includes(name) && !this.bypassed.has(name);
+    return (
+      !!this.context.viewer.counters && this.#received.includes(name) && !this.bypassed.has(name)
+    );
   }
 
   /** Returns whether the node has assigned only the lowest rendition. The caller must make the player follow. */
-  isLowered(): boolean {
-    const sources = this.viewer.statistics()?.sources ?? [];
+  isLowered(now: number): boolean {
+    const sources = this.context.viewer.statistics()?.sources ?? [];
     const assigned = this.tracks.all.filter(
       ({ kind, name }) =>
         kind === "variant" && sources.some(({ track }) => track.replace("-parts", "") === name),
     );
     const isLowest = (track: MasterTrack): boolean => !this.tracks.rung(track).lower;
     if (assigned.length === 0 || !assigned.every(isLowest)) this.#withheld = undefined;
-    else if (performance.now() > this.#changedAt + ASSIGNED_MS)
+    else if (now > this.#changedAt + ASSIGNED_MS)
       this.#withheld ??= this.demand.tracks.find((track) => !isLowest(track));
     return this.#withheld !== undefined;
   }
 
   /** Follows the track of a request, and returns it if it is known by now. */
   follow(use: Use, url: string, rendition?: Rendition): MasterTrack | undefined {
-    const [{ tracks, demand }, now] = [this, performance.now()];
-    const choose = (track: MasterTrack | undefined): MasterTrack | undefined => {
-      if (track && demand.requested(track, use.segmentMs, now) && !this.#withheld) this.rate.fell();
-      this.#update();
-      return track;
-    };
+    const { tracks, demand } = this;
+    const { now } = this.context;
     const known = tracks.known(url);
     if (known?.isExact) use.matched(now);
-    if (rendition) return choose(tracks.master && rendition(tracks.master));
-    if (known?.isExact) return choose(known.track);
-    if (!this.viewer.counters) return undefined;
+    if (rendition) return this.#choose(use, tracks.master && rendition(tracks.master));
+    if (known?.isExact) return this.#choose(use, known.track);
+    if (!this.context.viewer.counters) return undefined;
     // While the player requests known names, similar ones belong to something else, such as a preview.
-    const [isLost, followed] = [use.isLongAgo(use.matchedAt, now), demand.tracks];
-    void tracks.search(url).then((found) => {
-      const isNew = followed.every(({ kind }) => kind !== found?.track.kind);
-      if (found?.isExact || isLost || isNew) choose(found?.track);
+    const followed = use.isLongAgo(use.matchedAt, now) ? [] : demand.tracks;
+    this.#searches = [...this.#searches.slice(1 - MAX_SEARCHES), [url, followed]];
+    return demand.tracks.find(({ name }) => name === known?.track.name);
+  }
+
+  #choose(use: Use, track: MasterTrack | undefined): MasterTrack | undefined {
+    if (track && this.demand.requested(track, use.segmentMs, this.context.now) && !this.#withheld)
+      this.rate.fell();
+    this.#update();
+    return track;
+  }
+
+  /** Does what is due, and tells the relay engine the tracks. Several requests in a row cause one message. */
+  tend(use: Use): void {
+    this.#searches = this.#searches.filter(([url, followed]) => {
+      if (this.tracks.searches(url)) return true;
+      const found = this.tracks.known(url);
+      if (found?.isExact || followed.every(({ kind }) => kind !== found?.track.kind))
+        this.#choose(use, found?.track);
+      return false;
     });
-    return followed.find(({ name }) => name === known?.track.name);
+    if (this.context.now >= this.doubtAt) {
+      this.doubtAt = Infinity;
+      this.rate.fell();
+      this.#update();
+    }
+    if (!this.#isTold) this.context.commands.push(["tracks", this.#received]);
+    this.#isTold = true;
   }
 
   /** Records how far a request is behind the end of the player's playlist, in ms. */
@@ -112,12 +148,12 @@ export class Reception {
 
   /** Whether the viewer shares with others at its position, outside the trees. */
   get sharesShifted(): boolean {
-    return this.shift.isActive && !this.pause && !!this.viewer.counters;
+    return this.shift.isActive && !this.pause && !!this.context.viewer.counters;
   }
 
   get #reach(): number {
     const bps = Math.max(0, ...this.demand.tracks.map((it) => it.bandwidthBps));
-    return Math.min(REACH_MS, (this.viewer.memoryBytes * 8_000) / bps || Infinity);
+    return Math.min(REACH_MS, (this.context.viewer.memoryBytes * 8_000) / bps || Infinity);
   }
 
   /** Records how far behind live a request is, in ms. A guess can only bring the viewer back. */
@@ -132,11 +168,7 @@ export class Reception {
     if (!receives || this.isUnread || !this.tracks.rung(track).lower) return;
     const length = (track.bandwidthBps * durationMs) / 8_000;
     const ms = this.rate.timeFor({ length, durationMs }) + durationMs / 4;
-    clearTimeout(this.#doubt);
-    this.#doubt = setTimeout(() => {
-      this.rate.fell();
-      this.#update();
-    }, ms);
+    this.doubtAt = this.context.now + ms;
   }
 
   /**
@@ -145,9 +177,9 @@ export class Reception {
    * whose player climbs back after a narrow phase, because it waits for no peer and soon switches again.
    */
   measured(isProving: boolean): void {
-    clearTimeout(this.#doubt);
+    this.doubtAt = Infinity;
     const fitsTwice = (one: Descriptor): boolean => this.rate.timeFor(one) < one.durationMs / 3;
-    const now = performance.now();
+    const { now } = this.context;
     if (this.#isLimited) this.#limitedAt = now;
     const climbs = (track: MasterTrack): boolean =>
       this.rate.isClimbing(this.tracks.rung(track), now);
@@ -166,15 +198,13 @@ export class Reception {
     const wanted = this.demand.tracks;
     this.#isNarrow ||= this.#isLimited;
     // Downloads from a full origin do not show the connection's bandwidth.
-    if (this.crowd.sparesCdn) this.#isNarrow = false;
+    if (this.context.crowd.sparesCdn) this.#isNarrow = false;
     if (this.#withheld && !wanted.includes(this.#withheld)) wanted.push(this.#withheld);
     const isLive = !this.pause && !this.shift.isActive && wanted.length > 0;
     const names = isLive ? wanted.map(({ name }) => name) : [NO_TRACK];
     if (names.sort().join() === this.#received.join()) return;
-    [this.#received, this.#changedAt] = [names, performance.now()];
-    // Several requests in a row cause one message to the node.
-    queueMicrotask(() => {
-      if (this.#received === names) this.viewer.wantTracks(names);
-    });
+    this.#received = names;
+    this.#changedAt = this.context.now;
+    this.#isTold = false;
   }
 }

@@ -1,6 +1,12 @@
 /** The requests that Espalier makes at the player's own URL. */
 import type { Reply } from "../any/messages.js";
-import type { PlayerRequest } from "./delivery.js";
+import type { PlayerRequest } from "./context.js";
+import { EXAMPLES } from "./tracks.js";
+
+export interface Sendable extends Pick<PlayerRequest, "range" | "isTimeReported"> {
+  /** Sends a request for the same URL, as the player would. */
+  readonly send: (init: RequestInit) => Promise<Response>;
+}
 
 /** Whether the CDN gets cookies. A page cannot see those that are `HttpOnly`. */
 export function sendsCookies(url: string, credentials: RequestCredentials): boolean {
@@ -9,8 +15,8 @@ export function sendsCookies(url: string, credentials: RequestCredentials): bool
 }
 
 /** Requests a range from the network. Returns undefined if the server ignores `Range`. */
-export async function requestRange(
-  { send, range }: Pick<PlayerRequest, "send" | "range">,
+async function requestRange(
+  { send, range }: Sendable,
   [from, to]: readonly [number, number],
   signal: AbortSignal,
 ): Promise<Response | undefined> {
@@ -23,12 +29,47 @@ export async function requestRange(
   throw new Error(`status ${answer.status}`);
 }
 
+/** Returns the bytes of some ranges: none if a request fails, and undefined if the server ignores `Range`. */
+export async function readSamples(
+  request: Sendable,
+  ranges: readonly (readonly [number, number])[],
+  signal: AbortSignal,
+): Promise<Uint8Array[] | undefined> {
+  const read = async (range: readonly [number, number]): Promise<Uint8Array | undefined> => {
+    const answer = await requestRange(request, range, signal);
+    return answer && new Uint8Array(await answer.arrayBuffer());
+  };
+  const all: (Uint8Array | undefined)[] = await Promise.all(ranges.map(read)).catch(() => []);
+  return all.every((bytes) => bytes !== undefined) ? all : undefined;
+}
+
+/** Returns the newest URLs of the segments and of the parts in a track's playlist, as far as it can be read. */
+export async function readExamples(
+  uri: string,
+  request: (url: string, init: RequestInit) => Promise<Response>,
+): Promise<string[][]> {
+  try {
+    // The signer puts examples into the URL of a track that comes from an MPD.
+    const given = new URLSearchParams(new URL(uri).hash.slice(1)).getAll("example");
+    if (given.length > 0) return [given];
+    const answer = await request(uri, {});
+    const text = answer.ok ? await answer.text() : "";
+    const found = (expression: RegExp): string[] =>
+      [...text.matchAll(expression)]
+        .slice(-EXAMPLES)
+        .map(([, url = ""]) => new URL(url.trim(), answer.url || uri).href);
+    return [found(/^([^#\s].*)$/gm), found(/^#EXT-X-PART:.*?URI="([^"]*)"/gm)];
+  } catch {
+    return [];
+  }
+}
+
 /**
  * Completes from the CDN a response of which the player has `sent` bytes. The last of them are fetched
  * again, to see that the CDN has the same file. Returns whether that has worked.
  */
 export async function sendRest(
-  request: PlayerRequest,
+  request: Sendable,
   { sent, tail, total }: { sent: number; tail: Uint8Array; total: number },
   reply: (reply: Reply) => void,
   signal: AbortSignal,

@@ -1,10 +1,11 @@
 /**
  * Knows the channel's tracks, and finds the one that a URL belongs to by examples: the signed URLs,
- * those that the player has taken from the tree, and else those in the track's playlist.
+ * those that the player has taken from the tree, and else those in the track's playlist. Pure.
  */
 import { findLast, lastOf } from "../compat/arrays.js";
 import { PARTS_INDEX } from "../media/limits.js";
 import type { Descriptor, MasterHeader, MasterTrack } from "../media/statement.js";
+import type { Context } from "./context.js";
 import type { Requested } from "./matcher.js";
 import type { Rung } from "./rate.js";
 import type { Urls } from "./urls.js";
@@ -12,7 +13,7 @@ import type { Urls } from "./urls.js";
 /** How many fields of the file name may differ. Dates and hours change now and then. */
 const MOST_IN_NAME = 2;
 /** How many URLs of each source serve as examples. */
-const EXAMPLES = 12;
+export const EXAMPLES = 12;
 
 export interface Identified {
   readonly track: MasterTrack;
@@ -26,13 +27,17 @@ export class Tracks {
   readonly #listed = new Map<string, string[][]>();
   readonly #signed = new Map<string, string[][]>();
   readonly #taken = new Map<string, string[]>();
-  readonly #reads = new Map<string, Promise<unknown>>();
+  /** Whether each playlist that was asked for has been read. */
+  readonly #reads = new Map<string, boolean>();
 
   constructor(
+    private readonly context: Context,
     private readonly urls: Urls,
-    private readonly descriptors: (index: number) => readonly Descriptor[],
-    private readonly request: (url: string) => Promise<Response>,
   ) {}
+
+  private descriptors(index: number): readonly Descriptor[] {
+    return this.context.viewer.descriptors(index);
+  }
 
   get all(): readonly MasterTrack[] {
     return this.master?.tracks ?? [];
@@ -86,11 +91,20 @@ export class Tracks {
     return track && isClear ? { track, isExact: least === 0 } : undefined;
   }
 
-  /** Reads the playlists of tracks without examples until one fits, and returns {@link known}. */
-  async search(url: string): Promise<Identified | undefined> {
-    for (const track of this.all)
-      if (!this.#signed.has(track.name) && !this.known(url)?.isExact) await this.#load(track);
-    return this.known(url);
+  /** Has the playlists of tracks without examples read until one fits. Returns whether that goes on. */
+  searches(url: string): boolean {
+    const unread = this.all.find(
+      (track) => !this.#signed.has(track.name) && !this.#reads.get(readOf(track)),
+    );
+    if (!unread || this.known(url)?.isExact) return false;
+    if (!this.#reads.has(readOf(unread))) this.context.commands.push(["list", unread]);
+    this.#reads.set(readOf(unread), false);
+    return true;
+  }
+
+  listed(track: MasterTrack, urls: string[][]): void {
+    this.#listed.set(track.name, urls);
+    this.#reads.set(readOf(track), true);
   }
 
   #examples(track: MasterTrack): string[][] {
@@ -115,29 +129,7 @@ export class Tracks {
     const inName = misfits.filter((field) => field.startsWith("."));
     return inName.length > MOST_IN_NAME ? Infinity : misfits.length;
   }
-
-  #load({ name, uri }: MasterTrack): Promise<unknown> {
-    // The examples from an MPD change with its programme.
-    const key = name + new URL(uri).hash;
-    const read =
-      this.#reads.get(key) ??
-      this.#read(uri)
-        .catch(() => [])
-        .then((urls) => this.#listed.set(name, urls));
-    this.#reads.set(key, read);
-    return read;
-  }
-
-  async #read(uri: string): Promise<string[][]> {
-    // The signer puts examples into the URL of a track that comes from an MPD.
-    const given = new URLSearchParams(new URL(uri).hash.slice(1)).getAll("example");
-    if (given.length > 0) return [given];
-    const answer = await this.request(uri);
-    const text = answer.ok ? await answer.text() : "";
-    const found = (expression: RegExp): string[] =>
-      [...text.matchAll(expression)]
-        .slice(-EXAMPLES)
-        .map(([, url = ""]) => new URL(url.trim(), answer.url || uri).href);
-    return [found(/^([^#\s].*)$/gm), found(/^#EXT-X-PART:.*?URI="([^"]*)"/gm)];
-  }
 }
+
+/** The examples from an MPD, which are behind the `#`, change with its programme. */
+const readOf = ({ name, uri }: MasterTrack): string => `${name}#${uri.split("#")[1] ?? ""}`;

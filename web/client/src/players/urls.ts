@@ -20,6 +20,15 @@ const MAX_PARSED = 4_096;
 /** Players describe their state in this parameter (CTA-5004). */
 const withoutCmcd = (url: string): string => url.replace(/([?&])CMCD=[^&]*&?/, "$1");
 
+const pathOf = (url: string): string => url.replace(/^\w+:\/\/[^/]*|[?#].*/g, "");
+
+/**
+ * Whether a redirect has led to another file, as an ad's reporting URL does. One that keeps the path only
+ * chooses a server.
+ */
+export const leadsElsewhere = (requested: string, answered: string): boolean =>
+  !pathOf(answered).endsWith(pathOf(requested));
+
 export class Urls {
   readonly #parsed = new Map<string, Fields>();
   #ignored: readonly RegExp[] = [];

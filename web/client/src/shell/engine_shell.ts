@@ -81,6 +81,8 @@ export class EngineShell {
       readonly forGood: (reason: string) => void;
       readonly forNow: (reason: string) => void;
       readonly plain: () => number;
+      /** Returns why the viewer cannot share. */
+      readonly findings: () => { markedPerViewer: boolean; cannotSample: boolean };
     },
   ) {
     // Pages on iOS do not serve others, because it has not been measured what they can serve.
@@ -331,7 +333,7 @@ export class EngineShell {
     }
   }
 
-  report(markedPerViewer = false): void {
+  report(): void {
     const { counters } = this.#engine;
     const { buffer, stalls, stalledMs } = this.#engine.playout(this.#now());
     this.#session.say({
@@ -356,7 +358,7 @@ export class EngineShell {
         pulls: true,
         bytesPulled: BigInt(this.#engine.counters.bytesFromStandby),
         cdnBps: BigInt(this.#engine.cdnSpeed.currentBps(this.#now())),
-        markedPerViewer,
+        ...this.end.findings(),
         isShifted: this.#engine.isShifted,
         span: spanOf(this.#engine),
       },

@@ -128,6 +128,7 @@ mod tests {
             upload_bps: 15,
             cdn_ignores_ranges: true,
             marked_per_viewer: true,
+            cannot_sample: true,
             pulls: true,
             cdn_bps: 19,
             bytes_pulled: 20,

@@ -26,14 +26,13 @@ fn part_read(script: &mut Script, fetch: u64, number: u32) {
 }
 
 pub(super) fn silent() -> Value {
-    let name =
-        "a read of a part without progress gets another one beside it, but not before it is sent";
+    let name = "a read of a part without progress is repeated, but not before it is sent";
     let mut script = parts::begin_with(name, json!("cdn"), Value::Null, &[]);
     script.wait(10).feed("opened");
     for statement in ["master", "parts", "p1.0", "p1.1"] {
         script.said(statement);
     }
-    script.feed("caught_up").fetch(1, "sent").idle(1_200);
+    script.feed("caught_up").fetch(1, "sent").idle(3_500);
     part_read(&mut script, 3, 0);
     script.fetch(2, "sent").idle(100);
     part_read(&mut script, 2, 1);

@@ -258,6 +258,7 @@ fn shown_publication(publication: &Publication) -> String {
             let descriptor = listed.as_object().expect("a descriptor");
             format!("listed {}", key_text(&descriptor.key))
         }
+        Publication::Overheard(_) => panic!("only native peers overhear"),
         Publication::Chunk { object, index, bytes } => {
             let at = u64::from(index.0) * chunk_size(object);
             let whole = content(object, at, bytes.len() as u64) == *bytes;
@@ -343,7 +344,10 @@ pub(crate) fn play(suite: &Value, case: &Value) -> (Vec<Vec<String>>, Value) {
         for _ in 0..step["times"].as_u64().unwrap_or(1) {
             engine.handle(event(suite, &step["event"]), now);
         }
-        core::iter::from_fn(|| engine.poll_command()).map(shown).collect()
+        // Only the native engine publishes this.
+        let is_shared =
+            |command: &Command| !matches!(command, Command::Publish(Publication::Overheard(_)));
+        core::iter::from_fn(|| engine.poll_command()).filter(is_shared).map(shown).collect()
     };
     let outputs = steps.iter().map(step).collect();
     let last = steps.last().expect("a step");

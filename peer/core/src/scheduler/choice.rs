@@ -1,7 +1,4 @@
 //! Chooses the source of a missing chunk: the cheapest one that is in time, or else the earliest.
-//!
-//! The scheduler sees only estimates, which `engine::estimates` makes. A special case must change an
-//! estimate. It cannot add a branch here.
 
 use core::time::Duration;
 
@@ -9,7 +6,7 @@ use espalier_protocol::Source;
 
 /// What a delivery costs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Cost {
+pub(super) enum Cost {
     /// The planner has budgeted for it, or it is already under way.
     Planned,
     /// It uses a neighbour's spare upload.
@@ -20,10 +17,10 @@ pub(crate) enum Cost {
 
 /// When a source is expected to deliver a chunk, and at what cost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Estimate {
-    pub(crate) source: Source,
-    pub(crate) time: Duration,
-    pub(crate) cost: Cost,
+pub(super) struct Estimate {
+    pub(super) source: Source,
+    pub(super) time: Duration,
+    pub(super) cost: Cost,
 }
 
 /// Why a source was chosen.
@@ -45,7 +42,7 @@ impl Reason {
 }
 
 /// Returns the source for a chunk that is needed within `deadline`; `None` if there is none yet.
-pub(crate) fn choose(deadline: Duration, estimates: &[Estimate]) -> Option<(Source, Reason)> {
+pub(super) fn choose(deadline: Duration, estimates: &[Estimate]) -> Option<(Source, Reason)> {
     let best = estimates.iter().min_by_key(|it| (it.time.max(deadline), it.cost, it.time))?;
     let reason = if best.cost == Cost::Planned {
         Reason::Planned

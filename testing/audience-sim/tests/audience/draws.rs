@@ -1,0 +1,94 @@
+//! Holds drawn CDNs, streams and viewers to the four properties. The slice `draws` runs thousands more.
+
+use std::ops::RangeInclusive;
+
+use espalier_peer_network::draws::{Act, Ads, Draw, Outage, Property, SecondCdn, Token, Visit};
+
+/// The draws that still violate a property. `docs/internals/simulators.md` describes their kinds.
+const KNOWN_FAULTS: [(u64, Property); 5] = [
+    (15, Property::SharingComesBack),
+    (42, Property::SharingComesBack),
+    (69, Property::NoDearer),
+    (112, Property::SharingComesBack),
+    (180, Property::SharingComesBack),
+];
+
+fn check(draw: &Draw) {
+    assert_eq!(draw.check(), [], "{draw}");
+}
+
+fn check_seeds(seeds: RangeInclusive<u64>) {
+    for seed in seeds {
+        let draw = Draw::new(seed);
+        let violations = draw.check();
+        let known =
+            KNOWN_FAULTS.iter().filter(|(known, _)| *known == seed).map(|(_, property)| property);
+        let found = violations.iter().map(|violation| &violation.property);
+        assert!(found.eq(known), "seed {seed}: {draw}: {violations:?}");
+    }
+}
+
+/// Returns a plain stream whose four viewers come within two seconds. `acts` gets the number of each.
+fn audience(acts: impl Fn(u64) -> Vec<(u64, Act)>) -> Draw {
+    let visit = |number| Visit { start_ms: number * 500, acts: acts(number), ..Visit::default() };
+    Draw { visits: (0..4).map(visit).collect(), ..Draw::default() }
+}
+
+fn watching() -> Draw {
+    audience(|_| Vec::new())
+}
+
+#[test]
+fn the_first_hundred_draws_have_only_the_known_faults() {
+    check_seeds(1..=100);
+}
+
+#[test]
+fn the_second_hundred_draws_have_only_the_known_faults() {
+    check_seeds(101..=200);
+}
+
+#[test]
+fn a_plain_stream_is_shared() {
+    check(&watching());
+}
+
+#[test]
+fn players_see_their_cdn_fail_in_time_although_the_other_signs_differently() {
+    let outage = Some(Outage { time: 20..u64::MAX, hangs: false });
+    check(&Draw { second_cdn: Some(SecondCdn::SignedApart), outage, ..watching() });
+}
+
+#[test]
+fn viewers_who_join_in_a_break_share_the_programme_behind_it() {
+    check(&Draw { ads: Some(Ads { time: -10..10, have_common_names: true }), ..watching() });
+}
+
+#[test]
+fn viewers_who_scrub_cost_no_more_than_alone() {
+    let jump = |viewer: u64, number: u64| {
+        (8 + viewer + number * 6, Act::Seek(200 + (viewer * 7 + number * 13).pow(2) % 1_500))
+    };
+    let scrubbing = audience(|viewer| (0..10).map(|number| jump(viewer, number)).collect());
+    check(&Draw { is_recording: true, ..scrubbing });
+}
+
+#[test]
+fn sessions_at_a_cdn_without_ranges_are_shared_or_reported() {
+    check(&Draw { has_sessions: true, ignores_ranges: true, ..watching() });
+}
+
+#[test]
+fn a_viewer_shares_again_after_its_sleep() {
+    for seconds in [5, 8, 12, 50] {
+        let mut draw =
+            audience(|viewer| Vec::from_iter((viewer == 1).then_some((20, Act::Sleep(seconds)))));
+        draw.visits.truncate(2);
+        check(&draw);
+    }
+}
+
+#[test]
+fn a_watermark_by_a_token_that_the_player_adds_is_kept() {
+    check(&Draw { token: Token::ByPlayer, is_watermarked: true, ..watching() });
+}
