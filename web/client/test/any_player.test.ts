@@ -104,7 +104,7 @@ test("a video that plays on outside the document, in picture-in-picture, stays t
   expect(shown).toEqual([video, video, undefined]);
 });
 
-test("a live stream is preferred to a wider film whose duration was corrected", () => {
+test("a live stream is preferred to a wider film that was taken for the channel's recording", () => {
   class Video {
     isConnected = true;
     readyState = 4;
@@ -125,7 +125,7 @@ test("a live stream is preferred to a wider film whose duration was corrected", 
   vi.stubGlobal("document", { querySelectorAll: () => [film, stream] });
   for (let look = 0; look < 3; look++) {
     screen.look();
-    film.duration = 61;
+    screen.confirmed = film.currentSrc;
     stream.duration += 4;
     vi.advanceTimersByTime(4_000);
   }

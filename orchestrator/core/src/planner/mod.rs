@@ -122,7 +122,10 @@ impl Forest {
             match self.timers.first().filter(|(at, _)| *at <= self.now) {
                 Some((_, Timer::Deadline(node))) => self.give_up(*node),
                 Some((_, Timer::Silence(node))) => self.leave_silent_parent(*node),
-                Some((_, Timer::Exclusion(peer))) => self.exclude_as_parent(*peer, false),
+                // A peer that is still asleep would let a move time out, and be kept away from that parent.
+                Some((_, Timer::Exclusion(peer))) => {
+                    self.exclude_as_parent(*peer, self.has_missed_report(*peer))
+                }
                 None => break,
             }
         }

@@ -404,3 +404,24 @@ fn an_uplink_that_was_never_tried_is_no_standby() {
         assert_eq!((world.row(3).source, world.row(3).standby), (under(1), standby));
     }
 }
+
+#[test]
+fn a_sleeping_viewer_is_left_alone_and_returns_to_its_parent_when_it_wakes() {
+    let mut world = contributors(1..=1, 20 * MBIT);
+    world.join(2, Consumer, 0);
+    let report = |world: &mut World, seconds| {
+        for _ in 0..seconds {
+            world.event(CellEvent::Report { peer: peer(2), report: PeerReport::default() });
+            world.run(1);
+        }
+    };
+    report(&mut world, 5);
+    assert_eq!(world.row(2).source, under(1));
+    world.follows_assignments = false;
+    world.run(8);
+    world.report_link(1, 2, LinkState::Dead);
+    world.run(42);
+    world.follows_assignments = true;
+    report(&mut world, 5);
+    assert_eq!(world.row(2).source, under(1));
+}

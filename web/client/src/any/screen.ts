@@ -34,11 +34,8 @@ export class Screen {
   private source = "";
   /** The source that is known to be a recording of the channel. */
   confirmed: string | undefined;
-  /** The duration that each stream was last seen with, and how often it has grown. */
-  private readonly durations = new WeakMap<
-    HTMLMediaElement,
-    [source: string, duration: number, growths: number]
-  >();
+  /** The first duration that each stream was seen with. */
+  private readonly durations = new WeakMap<HTMLMediaElement, [source: string, duration: number]>();
   /** Since when the stream plays. */
   since = 0;
   private searchedAt = 0;
@@ -63,7 +60,7 @@ export class Screen {
     return now - this.since < START_MS ? "the player has just started" : undefined;
   }
 
-  /** Selects the widest live stream. If none plays, one that is paused stays. */
+  /** Selects the widest live stream, or else the channel's recording. If none plays, one that is paused stays. */
   private search(now: number): void {
     this.searchedAt = now;
     const playing = [this.element, (document as Partial<Document>).pictureInPictureElement]
@@ -77,12 +74,11 @@ export class Screen {
     );
     [this.candidate] = byScript;
     const live = byScript
-      .filter((one) => this.liveness(one) > 0)
-      .sort(
-        (one, other) =>
-          this.liveness(other) - this.liveness(one) || other.clientWidth - one.clientWidth,
-      );
-    const [element = this.element] = live;
+      .filter((one) => this.isLive(one))
+      .sort((one, other) => other.clientWidth - one.clientWidth);
+    // The page may have loaded the channel's playlist for the live stream, and not for the film beside it.
+    const recording = byScript.find(({ currentSrc }) => currentSrc === this.confirmed);
+    const element = live[0] ?? recording ?? this.element;
     this.playsOnlyRecordings =
       !element &&
       byScript.some(({ played }) => played.length > 0 && played.end(0) - played.start(0) > 12);
@@ -90,20 +86,11 @@ export class Screen {
     [this.element, this.source] = [element, element?.currentSrc ?? ""];
   }
 
-  /** Returns 2 for a live stream, and 1 for what may be one. Players correct a film's duration too, but only once. */
-  private liveness(element: HTMLMediaElement): number {
+  private isLive(element: HTMLMediaElement): boolean {
     const { currentSrc, duration } = element;
-    const known = this.durations.get(element);
-    const [, before, growths] = known?.[0] === currentSrc ? known : [currentSrc, duration, 0];
-    const hasGrown = duration > before + 0.5;
-    this.durations.set(element, [
-      currentSrc,
-      hasGrown ? duration : before,
-      growths + Number(hasGrown),
-    ]);
-    return duration > ENDLESS || currentSrc === this.confirmed
-      ? 2
-      : Math.min(2, growths + Number(hasGrown));
+    if (this.durations.get(element)?.[0] !== currentSrc)
+      this.durations.set(element, [currentSrc, duration]);
+    return duration > ENDLESS || duration > (this.durations.get(element)?.[1] ?? 0) + 0.5;
   }
 
   /** The element on which a live stream plays. */
