@@ -8,7 +8,7 @@ use http::StatusCode;
 use http::header::{AUTHORIZATION, COOKIE, LOCATION, SET_COOKIE};
 
 use super::draw::{Act, Draw, Format, SecondCdn, Token};
-use super::stream::{BEGIN, Content, Item, RATES_BPS, SEGMENT, SIGNER, Variant};
+use super::stream::{BEGIN, Content, Item, RATES_BPS, SEGMENT, SIGNER};
 use crate::device::{Reply, Request, ranged};
 use crate::rng::mix;
 
@@ -322,12 +322,6 @@ impl Cdn {
         }
         let content = self.draw.content(caller.user, item);
         let file = self.draw.bytes(content);
-        let is_ad = matches!(content.variant, Variant::Ad(_));
-        assert!(
-            !is_ad || caller.user == request.from.0,
-            "user{} requests another's ad",
-            request.from.0
-        );
         let reply = if self.draw.ignores_ranges {
             Reply::new(StatusCode::OK, file)
         } else {

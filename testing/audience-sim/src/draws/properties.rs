@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use espalier_media::archive::ADVANCE;
 
+use super::cdn::Sent;
 use super::draw::{Act, Draw, Token};
 use super::player::{Play, Seen};
 use super::run::Outcome;
@@ -32,7 +33,8 @@ pub enum Property {
     /// It stalls at most a second longer than alone.
     NoLater,
     /// Viewers and signer read at most 5 % more from the CDN than the audience alone, apart from one copy of
-    /// what is watched live, and from the segments that the archive hashes in advance.
+    /// what is watched live, and from the segments that the archive hashes in advance. Nobody downloads
+    /// another's ad, which would count as a view.
     NoDearer,
     /// Five segments after any event, neighbours that play the same bytes read one copy of them. A viewer
     /// that cannot share says why, and says so no longer than it is true.
@@ -58,7 +60,7 @@ impl Draw {
     /// Runs the draw with and without Espalier. Returns the first violation of each property.
     ///
     /// # Panics
-    /// Panics if the planner violates an invariant, or a viewer requests another's ad.
+    /// Panics if the planner violates an invariant.
     #[must_use]
     pub fn check(&self) -> Vec<Violation> {
         let alone = self.run(false);
@@ -67,7 +69,7 @@ impl Draw {
         let found = [
             (Property::SameAnswers, self.wrong_answer(&with)),
             (Property::NoLater, self.longer_stall(&with, &alone)),
-            (Property::NoDearer, self.higher_cost(&with, &alone)),
+            (Property::NoDearer, foreign_ad(&with).or_else(|| self.higher_cost(&with, &alone))),
             (
                 Property::SharingComesBack,
                 self.stale_verdict(&with).or_else(|| self.unshared(&with)),
@@ -208,6 +210,16 @@ impl Draw {
         }
         upsets
     }
+}
+
+fn foreign_ad(outcome: &Outcome) -> Option<String> {
+    let is_foreign =
+        |sent: &&Sent| matches!(sent.content.variant, Variant::Ad(user) if user != sent.to);
+    outcome
+        .sent
+        .iter()
+        .find(is_foreign)
+        .map(|sent| format!("user{} downloads another's ad", sent.to))
 }
 
 fn second(number: u64) -> Duration {

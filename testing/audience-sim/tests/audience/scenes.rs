@@ -202,10 +202,10 @@ fn a_viewer_in_an_office_stays_in_the_tree_after_a_very_late_ping() {
 
 #[test]
 fn homes_and_offices_share_with_tokens_and_as_guests() {
-    for (name, least) in [("homes", 70.0), ("office", 95.0)] {
+    for (name, seeds, least) in [("homes", 4, 70.0), ("office", 2, 95.0)] {
         let [tokens, guests] = [scene(name), scene(name).public(0, None)]
-            .map(|scene| compare_seeds(scene, 1..=2).0.offload());
-        // Two seeds differ by more than the mean of many does.
+            .map(|scene| compare_seeds(scene, 1..=seeds).0.offload());
+        // A few seeds differ by more than the mean of many does.
         assert!(tokens >= least && guests > tokens - 3.0, "{name}: {guests}, {tokens}");
     }
 }
@@ -214,7 +214,9 @@ fn homes_and_offices_share_with_tokens_and_as_guests() {
 fn faulty_guests_cost_the_others_little() {
     let scene = scene("two-hundred");
     // There is one with each fault.
-    let run = |faulty, delivery| scene.with_homes(50).public(faulty, None).run(1, delivery);
+    let run = |faulty, delivery| -> Figures {
+        (1..=3).map(|seed| scene.with_homes(50).public(faulty, None).run(seed, delivery)).sum()
+    };
     let [without, with] = [0, 8].map(|faulty| run(faulty, Delivery::Espalier));
     // Until the planner has found them out, they do cause stalls.
     let stalled = (with.steady_stalled, run(0, Delivery::Cdn).steady_stalled);
