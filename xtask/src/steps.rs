@@ -237,7 +237,7 @@ pub(crate) const SLICES: &[&[Step]] = &[
     &[
         step("sim: draws", "3,000 drawn CDNs, streams and viewers, with Espalier and alone", Cargo(&[
             "run", "--profile=test", "--package=espalier-peer-network", "--example=draws", "--",
-            "--first=1001", "--seeds=3000", "--tolerate=50",
+            "--first=1001", "--seeds=3000", "--tolerate=20",
         ])),
     ],
     // CI has no turns for these two.

@@ -13,13 +13,25 @@ const KEPT: usize = 3;
 
 /// Has an entry for each kind of track whose last request went to the CDN.
 #[derive(Debug, Default)]
-pub(crate) struct Copies(BTreeMap<TrackKind, VecDeque<(Requested, Bytes)>>);
+pub(crate) struct Copies(BTreeMap<TrackKind, Expected>);
+
+#[derive(Debug, Default)]
+struct Expected {
+    /// The playlist of that request. Another player may take its rendition from the tree.
+    playlist: String,
+    responses: VecDeque<(Requested, Bytes)>,
+}
 
 impl Copies {
-    /// Records whether the player is going to download the next live object itself.
-    pub(crate) fn expect(&mut self, kind: TrackKind, is_expected: bool) {
+    /// Records the playlist whose next live object the player is going to download itself, if any.
+    pub(crate) fn expect(&mut self, kind: TrackKind, playlist: Option<&str>) {
         let known = self.0.remove(&kind).unwrap_or_default();
-        self.0.extend(is_expected.then_some((kind, known)));
+        let expected = playlist.map(|name| Expected { playlist: name.to_owned(), ..known });
+        self.0.extend(expected.map(|expected| (kind, expected)));
+    }
+
+    pub(crate) fn is_expected_from(&self, playlist: &str) -> bool {
+        self.0.values().any(|expected| expected.playlist == playlist)
     }
 
     pub(crate) fn is_expected(&self, kind: TrackKind) -> bool {
@@ -27,9 +39,9 @@ impl Copies {
     }
 
     pub(crate) fn add(&mut self, kind: TrackKind, request: Requested, body: Bytes) {
-        if let Some(copies) = self.0.get_mut(&kind) {
-            copies.push_front((request, body));
-            copies.truncate(KEPT);
+        if let Some(Expected { responses, .. }) = self.0.get_mut(&kind) {
+            responses.push_front((request, body));
+            responses.truncate(KEPT);
         }
     }
 
@@ -46,6 +58,6 @@ impl Copies {
             let rest = body.get(usize::try_from(start).ok()?..)?;
             Some(body.slice_ref(rest.get(..range.length.try_into().ok()?)?))
         };
-        self.0.get(&kind)?.iter().filter(|(request, _)| request.url == url).find_map(cut)
+        self.0.get(&kind)?.responses.iter().filter(|(request, _)| request.url == url).find_map(cut)
     }
 }

@@ -42,6 +42,8 @@ pub struct Statistics {
     pub latency: Option<Duration>,
     /// Whether the CDN gives this viewer bytes of its own, as with forensic watermarks.
     pub is_marked: bool,
+    /// Whether it stays out of the tree for that reason. It tries again now and then.
+    pub stays_out: bool,
     /// Whether it cannot share because its URLs need samples, and the CDN ignores `Range`.
     pub cannot_sample: bool,
 }
@@ -184,6 +186,7 @@ impl ProxyEngine {
             fastest_bps: state.rate.fastest_bps,
             latency: state.player.demand.played(now).map(|(_, playhead)| playhead.latency).max(),
             is_marked: state.is_marked(),
+            stays_out: state.matchers.values().any(Matcher::stays_out),
             cannot_sample: state.matchers.values().any(Matcher::cannot_sample),
         }
     }

@@ -24,8 +24,12 @@ use crate::urls::{Difference, Field, Urls, by_analogy, server};
 const PROOFS: u32 = 6;
 /// Each strike of a doubt asks for as many more, up to so many strikes.
 const MAX_STRIKES: u32 = 4;
-/// A viewer that has left the tree gets no evidence. It tries again after so many requests for each strike.
-const DOUBTED_REQUESTS: u32 = 30;
+/// The signer may read nothing while a viewer stays out of the tree, so the viewer tries again after a pause of
+/// so many requests. It doubles with each try. Each strike after the first adds the longest one.
+const FIRST_PAUSE: u32 = 4;
+const LONGEST_PAUSE: u32 = 64;
+/// The viewer reports a doubt for at least so many requests, so that the finding outlasts a try.
+const REPORTED: u32 = 30;
 /// For how many tracks the evidence is kept. A second player may show a preview.
 const MAX_PAIRS: usize = 2;
 /// How many responses are kept until their objects are signed, and how many bytes beside the newest.
@@ -86,10 +90,18 @@ struct Pair {
 struct Doubt {
     /// The last such request.
     request: Requested,
-    /// How often these bytes have come back. A watermark keeps doing that, but an ad comes once.
+    /// How often such bytes have begun. An A/B watermark keeps coming back, but an ad comes once.
     strikes: u32,
-    /// For how many more requests the viewer counts as marked.
-    requests_left: u32,
+    pause: u32,
+    /// The number of requests since. It is the largest number if the doubt only asks for more proofs.
+    age: u32,
+}
+
+impl Doubt {
+    /// Returns for how many requests the viewer stays out of the tree.
+    fn absence(&self) -> u32 {
+        if self.strikes > 1 { LONGEST_PAUSE.saturating_mul(self.strikes - 1) } else { self.pause }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -103,6 +115,8 @@ pub(crate) struct Matcher {
     proofs: u32,
     was_proven: bool,
     evidence: Vec<Evidence>,
+    /// How many of these responses came before the latest proof.
+    outdated: usize,
     /// The newest object that the player has requested.
     last: Option<ObjectKey>,
 }
@@ -110,7 +124,12 @@ pub(crate) struct Matcher {
 impl Matcher {
     /// Returns whether the viewer gets bytes of its own under the channel's names.
     pub(crate) fn is_marked(&self) -> bool {
-        self.doubt.as_ref().is_some_and(|doubt| doubt.requests_left > 0)
+        self.doubt.as_ref().is_some_and(|doubt| doubt.age < doubt.absence().max(REPORTED))
+    }
+
+    /// Returns whether it leaves the tree for that reason, until its next try.
+    pub(crate) fn stays_out(&self) -> bool {
+        self.doubt.as_ref().is_some_and(|doubt| doubt.age < doubt.absence())
     }
 
     /// Returns whether the viewer gets the signed bytes, but cannot share them for want of samples.
@@ -130,17 +149,15 @@ impl Matcher {
             doubt.strikes == 1 && doubt.request.discontinuity != request.discontinuity
         };
         self.doubt.take_if(is_over);
-        if let Some(Doubt { request: Requested { url, .. }, strikes, requests_left }) =
-            &mut self.doubt
-        {
+        if let Some(Doubt { request: Requested { url, .. }, strikes, age, .. }) = &mut self.doubt {
             let is_alike = *strikes > 1 || by_analogy(&request.url, url, url).is_some();
-            *requests_left = if is_alike { requests_left.saturating_sub(1) } else { 0 };
+            *age = if is_alike { age.saturating_add(1) } else { u32::MAX };
         }
     }
 
     pub(crate) fn decide(&mut self, request: &Requested, track: &Objects) -> Verdict {
         let objects = current(track);
-        if self.is_marked() {
+        if self.stays_out() {
             return Verdict::Cdn(None);
         }
         let Some(object) = self.find(request, objects, false) else {
@@ -179,6 +196,7 @@ impl Matcher {
             || self.evidence.iter().map(|it| it.body.len()).sum::<usize>() > MAX_EVIDENCE.1
         {
             self.evidence.remove(0);
+            self.outdated = self.outdated.saturating_sub(1);
         }
         self.evidence.push(evidence);
     }
@@ -191,13 +209,19 @@ impl Matcher {
         equal: impl Fn(&Bytes, &Objects) -> Vec<Arc<Descriptor>>,
     ) -> bool {
         let (objects, mut has_proved) = (current(track), false);
-        for evidence in std::mem::take(&mut self.evidence) {
+        let outdated = std::mem::take(&mut self.outdated);
+        for (position, evidence) in std::mem::take(&mut self.evidence).into_iter().enumerate() {
+            let is_outdated = position < outdated;
             match &equal(&evidence.body, objects)[..] {
                 [object] => {
                     self.prove(evidence, Arc::clone(object));
+                    self.outdated = self.evidence.len();
                     has_proved = true;
                 }
-                [] if !self.contradicts(&evidence.request, objects) => self.evidence.push(evidence),
+                [] if !self.contradicts(&evidence.request, objects, is_outdated) => {
+                    self.outdated += usize::from(is_outdated);
+                    self.evidence.push(evidence);
+                }
                 // Silence has the same bytes in many segments, which proves nothing.
                 _ => {}
             }
@@ -367,31 +391,42 @@ impl Matcher {
         PROOFS * (1 + self.doubt.as_ref().map_or(0, |doubt| doubt.strikes.min(MAX_STRIKES)))
     }
 
-    fn raise_doubt(&mut self, request: &Requested) {
-        let has_come_back = self.proofs > 0 || !self.is_marked();
-        let strikes =
-            self.doubt.as_ref().map_or(1, |doubt| doubt.strikes + u32::from(has_come_back));
-        let requests_left = DOUBTED_REQUESTS.saturating_mul(strikes);
-        self.doubt = Some(Doubt { request: request.clone(), strikes, requests_left });
-    }
-
     /// Handles a response that equals no object. Returns whether its object is signed.
-    fn contradicts(&mut self, request: &Requested, objects: &Objects) -> bool {
+    fn contradicts(&mut self, request: &Requested, objects: &Objects, is_outdated: bool) -> bool {
         let found = self.find(request, objects, true);
         let Some(object) = found.filter(|it| is_certain(request, it, objects, false)) else {
             return false;
         };
-        if object.length > 0 {
-            let differences = self.urls.differences(&request.url, &object.uri);
-            let is_known =
-                request.has_credentials || differences.iter().any(|it| it.field != Field::Host);
-            if is_known && !self.was_proven {
-                self.raise_doubt(request);
-            }
-            self.pairs.clear();
-            self.proofs = 0;
+        if object.length == 0 {
+            return true;
         }
+        let differences = self.urls.differences(&request.url, &object.uri);
+        let has_own_url = differences.iter().any(|difference| difference.field != Field::Host);
+        let is_suspect = !self.was_proven && (request.has_credentials || has_own_url);
+        if is_outdated {
+            // Equal bytes have followed, so this only asks for more of them.
+            let request = request.clone();
+            let doubt = Doubt { request, strikes: 1, pause: FIRST_PAUSE, age: u32::MAX };
+            self.doubt = self.doubt.take().or(is_suspect.then_some(doubt));
+            return true;
+        }
+        if is_suspect {
+            self.raise_doubt(request);
+        }
+        self.pairs.clear();
+        self.proofs = 0;
         true
+    }
+
+    fn raise_doubt(&mut self, request: &Requested) {
+        let stays_out = self.stays_out();
+        let (strikes, pause) = match &self.doubt {
+            None => (1, FIRST_PAUSE),
+            Some(doubt) if self.proofs > 0 => (doubt.strikes + 1, doubt.pause),
+            Some(doubt) if stays_out => (doubt.strikes, doubt.pause),
+            Some(doubt) => (doubt.strikes, doubt.pause.saturating_mul(2).min(LONGEST_PAUSE)),
+        };
+        self.doubt = Some(Doubt { request: request.clone(), strikes, pause, age: 0 });
     }
 }
 

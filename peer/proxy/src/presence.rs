@@ -10,8 +10,9 @@ use espalier_media::TrackKind;
 const START: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(4));
 /// The player may take nothing for so many target durations, and this time.
 const PATIENCE: (u32, Duration) = (3, Duration::from_secs(4));
-/// The pause after the tree had nothing for a player that read the stream.
-const USELESS_PAUSE: Duration = Duration::from_secs(60);
+/// The first and the longest pause after the tree had nothing for a player that read the stream. The pause
+/// doubles while that lasts.
+const USELESS_PAUSE: (Duration, Duration) = (Duration::from_secs(8), Duration::from_secs(120));
 
 /// How long a viewer that receives no live stream stays without a request, and serves those behind it.
 const LINGER: Duration = Duration::from_secs(60);
@@ -26,6 +27,8 @@ pub struct Presence {
     discontinuity: u64,
     /// Until when the tree counts as useless.
     useless_until: Option<Duration>,
+    /// The last such pause, unless the tree has been of use since.
+    pause: Duration,
     loaded_at: Option<Duration>,
     lingers_until: Option<Duration>,
     /// The number of requests in a row that the tree has not answered, and the time of the first.
@@ -74,11 +77,10 @@ impl Presence {
         if self.useless_until.take_if(|until| now >= *until).is_some() {
             self.missed = None;
         }
-        if self
-            .missed
-            .is_some_and(|(count, since)| count > PATIENCE.0 && now > since + self.patience)
-        {
-            self.useless_until.get_or_insert(now + USELESS_PAUSE);
+        let is_too_long = |(count, since)| count > PATIENCE.0 && now > since + self.patience;
+        if self.useless_until.is_none() && self.missed.is_some_and(is_too_long) {
+            self.pause = (self.pause * 2).clamp(USELESS_PAUSE.0, USELESS_PAUSE.1);
+            self.useless_until = Some(now + self.pause);
         }
         self.useless_until.is_some()
     }
@@ -93,9 +95,9 @@ impl Presence {
         self.missed = None;
     }
 
-    /// Records that the player's CDN has sent it the signed bytes, so that the tree is of use again.
+    /// Records that the player has got the signed bytes, so that the tree is of use again.
     pub(crate) fn proved(&mut self) {
-        (self.missed, self.useless_until) = (None, None);
+        (self.missed, self.useless_until, self.pause) = (None, None, Duration::ZERO);
     }
 
     /// Returns whether the player has lately requested media.
@@ -160,15 +162,19 @@ mod tests {
     }
 
     #[test]
-    fn a_tree_with_other_bytes_is_left_for_a_minute_whatever_the_node_says() {
-        let (mut presence, zero) = (Presence::default(), Duration::from_secs(100));
-        (0..7).for_each(|n| presence.requested(TARGET, zero + TARGET * n));
-        assert_eq!(presence.stay(zero + TARGET * 6), Err(Unused::Useless));
-        presence.admitted();
-        let again = (7..99).find(|n| {
-            presence.requested(TARGET, zero + TARGET * *n);
-            presence.may_join(zero + TARGET * *n)
-        });
-        assert_eq!(again, Some(36));
+    fn a_tree_with_other_bytes_is_left_for_ever_longer_whatever_the_node_says() {
+        let mut presence = Presence::default();
+        let (mut left_at, mut pauses) = (None, Vec::new());
+        for now in (0..250).map(|number| TARGET * number) {
+            presence.requested(TARGET, now);
+            presence.admitted();
+            if presence.stay(now) == Err(Unused::Useless) {
+                assert!(!presence.may_join(now));
+                left_at.get_or_insert(now);
+            } else {
+                pauses.extend(left_at.take().map(|at| (now - at).as_secs()));
+            }
+        }
+        assert_eq!(pauses, [8, 16, 32, 64, 120, 120]);
     }
 }

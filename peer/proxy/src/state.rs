@@ -196,7 +196,7 @@ impl State {
 
     /// Returns whether the viewer's bytes cannot come from the tree, as far as the evidence shows.
     pub(crate) fn cannot_share(&self) -> bool {
-        self.matchers.values().any(|matcher| matcher.is_marked() || matcher.cannot_sample())
+        self.matchers.values().any(|matcher| matcher.stays_out() || matcher.cannot_sample())
     }
 
     /// Returns how far the player is behind live, if there is one.

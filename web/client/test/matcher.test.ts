@@ -44,6 +44,7 @@ test.each(Object.entries<any[]>(cases))("%s", (_, steps) => {
         ignore: () => urls.ignore(step.parts),
         lack_ranges: () => (matcher.lacksRanges = true),
         marked: () => check(matcher.isMarked).toBe(step.expect),
+        stays_out: () => check(matcher.staysOut).toBe(step.expect),
         own_url: () => check(matcher.ownUrl(request.url)).toBe(filled(step.expect, n)),
         match() {
           matcher.requested(request);

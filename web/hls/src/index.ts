@@ -139,7 +139,7 @@ export class EspalierPlayer {
   /** Leaves the tree if it has not helped for some fragments, and joins again when it may. */
   private judge({ proxy, viewer, origin }: Supply): void {
     const { use } = proxy;
-    const isMarked = proxy.has("isMarked");
+    const isMarked = proxy.has("staysOut");
     const helps = !isMarked && use.isNeeded(performance.now(), viewer.hasSession);
     if (helps === this.helps) return;
     this.helps = helps;

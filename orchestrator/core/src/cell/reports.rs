@@ -29,7 +29,11 @@ impl CellEngine {
         if self.forest[known].guest_of.is_some() && !self.were_linked(peer, neighbour) {
             return;
         }
-        self.note_failed_edges(report);
+        // A sleeping peer answers no offer, which says nothing about the link or the NATs.
+        let is_asleep = self.forest.is_attached(neighbour)
+            && self.forest.find(neighbour).is_some_and(|peer| self.forest.has_missed_report(peer));
+        let state = if state == LinkState::Failed && is_asleep { LinkState::Dead } else { state };
+        self.note_failed_edges(LinkReport { state, ..report });
         if matches!(state, LinkState::Up | LinkState::Failed)
             && self.were_linked(peer, neighbour)
             && let (Some(here), Some(there)) = (self.forest.find(peer), self.forest.find(neighbour))

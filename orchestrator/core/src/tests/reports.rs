@@ -407,6 +407,15 @@ fn an_uplink_that_was_never_tried_is_no_standby() {
 
 #[test]
 fn a_sleeping_viewer_is_left_alone_and_returns_to_its_parent_when_it_wakes() {
+    sleep_and_return(LinkState::Dead);
+}
+
+#[test]
+fn a_link_that_fails_to_open_in_a_viewers_sleep_does_not_keep_the_two_apart() {
+    sleep_and_return(LinkState::Failed);
+}
+
+fn sleep_and_return(reported: LinkState) {
     let mut world = contributors(1..=1, 20 * MBIT);
     world.join(2, Consumer, 0);
     let report = |world: &mut World, seconds| {
@@ -419,7 +428,7 @@ fn a_sleeping_viewer_is_left_alone_and_returns_to_its_parent_when_it_wakes() {
     assert_eq!(world.row(2).source, under(1));
     world.follows_assignments = false;
     world.run(8);
-    world.report_link(1, 2, LinkState::Dead);
+    world.report_link(1, 2, reported);
     world.run(42);
     world.follows_assignments = true;
     report(&mut world, 5);

@@ -107,7 +107,7 @@ impl Membership {
         if let Some(reason) = redirected {
             self.tell(AppEvent::Outside(reason));
         }
-        let is_marked = self.shared.proxy.statistics().is_marked;
+        let is_marked = self.shared.proxy.statistics().stays_out;
         let (stay, may_join) = self.shared.proxy.presence(|presence, now| {
             if is_changed {
                 presence.bar(now, false);

@@ -64,7 +64,8 @@ impl Download {
                     if let Some(bytes) = state.copies.get(*kind, url, self.request.range) {
                         return self.finish(state, DownloadSource::Copy(bytes));
                     }
-                    if state.copies.is_expected(*kind) {
+                    let playlist = playlist_of(state, self.request.object);
+                    if playlist.is_some_and(|name| state.copies.is_expected_from(&name)) {
                         ready!(state.at(*until));
                     }
                     let url = std::mem::take(url);

@@ -16,9 +16,11 @@ use crate::state::State;
 use crate::urls::{Field, Urls, by_analogy, server, split};
 use crate::whole_ms;
 
-/// How often, and at what interval, a playlist is searched for an object that the signer has seen first.
-const LOOKS: u32 = 4;
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+/// For how long a playlist is searched for an object that the signer has seen first.
+const SEARCH: Duration = Duration::from_millis(1_500);
+/// How often it is reloaded in that time, for a segment and for a part.
+const SEGMENT_INTERVAL: Duration = Duration::from_millis(500);
+const PART_INTERVAL: Duration = Duration::from_millis(100);
 /// How many of the newest URLs show the pattern of a playlist's names.
 const COMPARED: usize = 4;
 
@@ -29,7 +31,8 @@ pub(super) struct Locate {
     uri: String,
     /// Whether that is the last resort. Without a player, nothing proves which URLs are not ads.
     may_borrow: bool,
-    looks: u32,
+    /// When the search ends, once a look has found nothing.
+    until: Option<Duration>,
     phase: Phase,
 }
 
@@ -54,7 +57,7 @@ impl Locate {
         } else {
             Phase::Pausing(state.now)
         };
-        Self { object, uri, may_borrow: !has_player, looks: 0, phase }
+        Self { object, uri, may_borrow: !has_player, until: None, phase }
     }
 
     /// Returns no URL if the viewer's playlist has something else in the object's place.
@@ -91,8 +94,10 @@ impl Locate {
     /// Reloads the playlist before a look, unless it is fresh.
     fn prepare(&self, state: &mut State) -> Phase {
         let Some(name) = playlist_of(state, self.object) else { return Phase::Exhausted };
-        let is_fresh =
-            if self.looks == 0 { is_current(state, &name) } else { is_brand_new(state, &name) };
+        let is_fresh = match self.until {
+            None => is_current(state, &name),
+            Some(_) => state.now < self.reload_at(state, &name),
+        };
         if is_fresh {
             return Phase::Looking;
         }
@@ -105,21 +110,34 @@ impl Locate {
         if let Some(url) = find(state, &name, self.object, &self.uri) {
             return Ok(url);
         }
-        self.may_borrow &= !(is_current(state, &name) && is_programme(state, &name, &self.uri));
-        self.looks += 1;
-        let pause = if is_brand_new(state, &name) { LOOK_INTERVAL } else { Duration::ZERO };
-        Err(if self.looks < LOOKS { Phase::Pausing(state.now + pause) } else { Phase::Exhausted })
+        // A player that is silent may only have been asleep, so the signer's ad is still not its own.
+        let is_unwanted = state.player.requests > 0 || is_programme(state, &name, &self.uri);
+        self.may_borrow &= !(is_current(state, &name) && is_unwanted);
+        let is_first = self.until.is_none();
+        if state.now >= *self.until.get_or_insert(state.now + SEARCH) {
+            return Err(Phase::Exhausted);
+        }
+        // A reload that has failed is not repeated at once.
+        let reload_at = self.reload_at(state, &name);
+        let has_failed = !is_first && reload_at <= state.now;
+        Err(Phase::Pausing(if has_failed { state.now + self.interval() } else { reload_at }))
+    }
+
+    fn interval(&self) -> Duration {
+        if self.object.kind == ObjectKind::Part { PART_INTERVAL } else { SEGMENT_INTERVAL }
+    }
+
+    /// Returns from when on the playlist is old enough to be reloaded.
+    fn reload_at(&self, state: &State, name: &str) -> Duration {
+        let own = state.playlists.catalogue.renditions.get(name);
+        let loaded = own.and_then(|own| own.loaded.as_ref());
+        loaded.map_or(Duration::ZERO, |(_, at)| *at + self.interval())
     }
 }
 
 fn is_current(state: &State, name: &str) -> bool {
     let own = state.playlists.catalogue.renditions.get(name);
     own.is_some_and(|own| own.listing.has_ended || own.is_fresh(own.listing.target * 2, state.now))
-}
-
-fn is_brand_new(state: &State, name: &str) -> bool {
-    let own = state.playlists.catalogue.renditions.get(name);
-    own.is_some_and(|own| own.is_fresh(LOOK_INTERVAL, state.now))
 }
 
 /// Returns the playlist of an object's track, at the CDN that the player has used last.

@@ -178,9 +178,9 @@ impl Listed {
                         transfer.pace(state, &wanted, object.length, self.began_at);
                         return Poll::Ready(Ok((head, Some(transfer))));
                     }
-                    let position = self.declined.insert(wanted).position;
+                    let Wanted { playlist, position, .. } = self.declined.insert(wanted);
                     let is_newest = !position.is_shifted && position.behind <= position.target * 3;
-                    state.copies.expect(position.kind, is_newest);
+                    state.copies.expect(position.kind, is_newest.then_some(playlist));
                     Phase::Declined
                 }
                 Phase::AwaitingInit(Offered { object, arrival }, until) => {

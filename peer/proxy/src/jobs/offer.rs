@@ -163,7 +163,7 @@ impl Offer {
         // Parts are too short for an estimate of the buffer.
         let is_known = !self.wanted.is_part() || state.player.buffer.is_some();
         let within = is_known.then(|| self.needed_at.saturating_sub(state.now));
-        state.copies.expect(self.wanted.position.kind, false);
+        state.copies.expect(self.wanted.position.kind, None);
         want(state, object.key, within);
         if object.length == 0 {
             leave_to_player(state, object.key);
@@ -204,7 +204,7 @@ impl Offered {
             leave_to_player(state, self.object.key);
             return None;
         }
-        state.player.presence.taken();
+        state.player.presence.proved();
         Some(Self { object: Arc::clone(&self.object), arrival: std::mem::take(&mut self.arrival) })
     }
 }

@@ -7,8 +7,10 @@ use std::time::Duration;
 use espalier_media::{Descriptor, MasterHeader, ObjectKey, dash};
 
 use super::wanted::Wanted;
+use crate::demand::Position;
 use crate::matcher::Verdict;
 use crate::state::State;
+use crate::store::Store;
 use crate::whole_ms;
 
 /// By how many target durations a signer may be ahead of the viewer's playlist, or behind it.
@@ -97,13 +99,9 @@ fn decide(state: &mut State, wanted: &Wanted) -> Option<Verdict> {
     let is_proving = has_proved && !matcher.lacks_ranges && matcher.proven_url().is_some();
     let verdict = matcher.decide(&request, &objects);
     let is_free = objects.last().is_none_or(|last| last.is_unread || store.is_silent(last.key));
-    // A player that is behind has yet to reach what the tree delivers.
-    let read = objects.iter().rev().take_while(|object| !object.is_unread);
-    let received = read.filter(|object| store.has_received(object.key));
-    let is_early = position.behind > received.map(|object| object.duration).sum::<Duration>();
     if is_proving {
         state.player.presence.proved();
-    } else if is_free || is_early {
+    } else if is_free || is_early(store, &objects, position, &verdict) {
         state.player.presence.taken();
     }
     // The first name of a period or of an ad cannot be foreseen, but it may well be the signer's.
@@ -117,6 +115,25 @@ fn decide(state: &mut State, wanted: &Wanted) -> Option<Verdict> {
         (Verdict::Cdn(None), Some(newest)) => Some(Verdict::Wait(Arc::clone(newest))),
         (verdict, _) => Some(verdict),
     }
+}
+
+/// Returns whether the player has yet to reach what the tree delivers. Its playlist may be delayed, so the
+/// distance from that playlist's end does not always show it.
+fn is_early(
+    store: &Store,
+    objects: &[Arc<Descriptor>],
+    position: &Position,
+    verdict: &Verdict,
+) -> bool {
+    let read = objects.iter().rev().take_while(|object| !object.is_unread);
+    let received: Vec<_> = read.filter(|object| store.has_received(object.key)).collect();
+    let span: Duration = received.iter().map(|object| object.duration).sum();
+    let is_before = match verdict {
+        Verdict::Past => true,
+        Verdict::Cdn(Some(key)) => received.last().is_some_and(|oldest| *key < oldest.key),
+        Verdict::Cdn(None) | Verdict::Serve(_) | Verdict::Sample(_) | Verdict::Wait(_) => false,
+    };
+    position.behind > span || is_before && position.is_near_live(span)
 }
 
 /// Returns a URL below the base URL that is most like the `signed` one. The base URLs of an MPD have the same

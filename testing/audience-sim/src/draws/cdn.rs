@@ -34,6 +34,7 @@ pub(super) struct Sent {
     pub(super) to: u64,
     pub(super) content: Content,
     pub(super) length: u64,
+    pub(super) at: Duration,
 }
 
 /// What a request says about its sender. The URLs in a playlist repeat it.
@@ -327,7 +328,7 @@ impl Cdn {
         } else {
             ranged(file, request)
         };
-        self.log.push(Sent { to: request.from.0, content, length: reply.sent });
+        self.log.push(Sent { to: request.from.0, content, length: reply.sent, at: now });
         Some(reply)
     }
 }

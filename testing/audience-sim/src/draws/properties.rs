@@ -11,7 +11,7 @@ use super::cdn::Sent;
 use super::draw::{Act, Draw, Token};
 use super::player::{Play, Seen};
 use super::run::Outcome;
-use super::stream::{BEGIN, Content, RATES_BPS, SEGMENT, Variant};
+use super::stream::{BEGIN, Content, RATES_BPS, SEGMENT, SIGNER, Variant};
 
 /// How much longer a player may stall than alone.
 const LATER: Duration = Duration::from_secs(1);
@@ -98,19 +98,30 @@ impl Draw {
         })
     }
 
+    /// How long a player stalls while its CDN fails depends on when it last got a segment, and the smallest delay
+    /// changes that. So it is also compared with players that begin alone up to a segment later.
     fn longer_stall(&self, with: &Outcome, alone: &Outcome) -> Option<String> {
-        // A player asks a CDN that hangs again after its own timeout. How soon that is after the CDN's return
-        // depends on when the last good answer came, and that differs between the runs by up to a segment.
-        let waits_for_timeout =
-            self.second_cdn.is_none() && self.outage.as_ref().is_some_and(|outage| outage.hangs);
-        let later = LATER + SEGMENT * u32::from(waits_for_timeout);
-        let mut players = with.seen.iter().zip(&alone.seen);
-        let ((user, with), (_, alone)) =
-            players.find(|((_, with), (_, alone))| with.stalled > alone.stalled + later)?;
-        Some(format!(
-            "user{user} stalls for {:.1?}, and alone for {:.1?}",
-            with.stalled, alone.stalled
-        ))
+        let stalls = |outcome: &Outcome| -> Vec<Duration> {
+            outcome.seen.iter().map(|(_, seen)| seen.stalled).collect()
+        };
+        let mut longest = stalls(alone);
+        let mut delays_ms = (1..8).map(|step| step * 250).filter(|_| self.outage.is_some());
+        loop {
+            let mut players = with.seen.iter().zip(&longest);
+            let ((user, seen), alone) =
+                players.find(|((_, seen), alone)| seen.stalled > **alone + LATER)?;
+            let Some(delay_ms) = delays_ms.next() else {
+                let stalled = seen.stalled;
+                return Some(format!(
+                    "user{user} stalls for {stalled:.1?}, and alone for {alone:.1?}"
+                ));
+            };
+            let mut later = self.clone();
+            later.visits.iter_mut().for_each(|visit| visit.start_ms += delay_ms);
+            for (longest, stalled) in longest.iter_mut().zip(stalls(&later.run(false))) {
+                *longest = stalled.max(*longest);
+            }
+        }
     }
 
     fn higher_cost(&self, with: &Outcome, alone: &Outcome) -> Option<String> {
@@ -155,7 +166,14 @@ impl Draw {
                 .map(|sent| sent.length)
                 .sum();
             let copies = bytes as f64 / self.bytes(*content).len() as f64;
+            // In a recording, a pair costs two copies either way, because the signer would need one.
+            let is_hashed = outcome
+                .sent
+                .iter()
+                .any(|sent| sent.to == SIGNER && sent.content == *content && sent.at < first);
+            let is_free = self.is_recording && plays.len() == 2 && !is_hashed;
             (is_quiet
+                && !is_free
                 && last - first < NEAR
                 && plays.iter().any(|(user, _)| *user != plays[0].0)
                 && copies > 1.7)

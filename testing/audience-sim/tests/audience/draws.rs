@@ -2,15 +2,17 @@
 
 use std::ops::RangeInclusive;
 
-use espalier_peer_network::draws::{Act, Ads, Draw, Outage, Property, SecondCdn, Token, Visit};
+use espalier_peer_network::draws::{
+    Act, Ads, Draw, Format, Outage, Property, SecondCdn, Token, Visit,
+};
 
 /// The draws that still violate a property. `docs/internals/simulators.md` describes their kinds.
 const KNOWN_FAULTS: [(u64, Property); 5] = [
     (15, Property::SharingComesBack),
     (42, Property::SharingComesBack),
-    (69, Property::NoDearer),
-    (112, Property::SharingComesBack),
-    (180, Property::SharingComesBack),
+    (43, Property::NoDearer),
+    (148, Property::NoLater),
+    (189, Property::NoLater),
 ];
 
 fn check(draw: &Draw) {
@@ -91,4 +93,31 @@ fn a_viewer_shares_again_after_its_sleep() {
 #[test]
 fn a_watermark_by_a_token_that_the_player_adds_is_kept() {
     check(&Draw { token: Token::ByPlayer, is_watermarked: true, ..watching() });
+}
+
+#[test]
+fn viewers_of_a_delayed_playlist_wait_for_the_tree_to_reach_them() {
+    check(&Draw { delay: 18, ..watching() });
+}
+
+#[test]
+fn a_root_finds_its_own_signed_urls_of_parts_in_time() {
+    check(&Draw { token: Token::Signed, format: Format::Parts, ..watching() });
+}
+
+#[test]
+fn a_regional_programme_at_the_start_is_no_watermark_for_long() {
+    // The signer reads nothing for the second viewer of a pair, so the first one has to try again.
+    for (token, viewers, end) in [(Token::Path, 4, 16), (Token::Query, 2, 10)] {
+        let mut draw = Draw { token, regional: Some(-14..end), ..watching() };
+        draw.visits.truncate(viewers);
+        check(&draw);
+    }
+}
+
+/// In these draws, a waking viewer waited for a preview's download, fetched the signer's ad, or was kept apart
+/// from its only neighbour.
+#[test]
+fn viewers_who_wake_up_are_no_worse_off() {
+    [1530, 1906, 3973].map(Draw::new).iter().for_each(check);
 }

@@ -205,7 +205,7 @@ export class AnyPlayer extends EventTarget {
 
   /** Why the viewer would receive the stream in vain. */
   private get uselessness(): string | undefined {
-    if (this.supply.proxy.has("isMarked")) return "the stream is marked per viewer";
+    if (this.supply.proxy.has("staysOut")) return "the stream is marked per viewer";
     const now = performance.now();
     const isNeeded = this.supply.proxy.use.isNeeded(now, this.isInTree);
     return (this.useless = isNeeded ? undefined : (this.useless ?? this.whyUnused(now)));

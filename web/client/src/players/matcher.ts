@@ -28,8 +28,13 @@ import { byAnalogy, type Difference, type Urls } from "./urls.js";
 const PROOFS = 6;
 /** Each strike of a doubt asks for as many more, up to so many strikes. */
 const MAX_STRIKES = 4;
-/** A viewer that has left the tree gets no evidence. It tries again after so many requests for each strike. */
-const DOUBTED_REQUESTS = 30;
+/**
+ * The signer may read nothing while a viewer stays out of the tree, so the viewer tries again after a pause of so
+ * many requests. It doubles with each try. Each strike after the first adds the longest one.
+ */
+const PAUSE = { first: 4, longest: 64 };
+/** The viewer reports a doubt for at least so many requests, so that the finding outlasts a try. */
+const REPORTED = 30;
 /** How many of a track's newest objects are searched. */
 const SEARCHED = 512;
 /** How many responses are kept until their objects are signed. */
@@ -79,10 +84,11 @@ interface Pair {
 interface Doubt {
   /** The last such request. */
   readonly request: Requested;
-  /** How often these bytes have come back. A watermark keeps doing that, but an ad comes once. */
+  /** How often such bytes have begun. An A/B watermark keeps coming back, but an ad comes once. */
   readonly strikes: number;
-  /** For how many more requests the viewer counts as marked. */
-  requestsLeft: number;
+  readonly pause: number;
+  /** The number of requests since. It is infinite if the doubt only asks for more proofs. */
+  age: number;
 }
 
 export class Matcher {
@@ -93,6 +99,8 @@ export class Matcher {
   #proofs = 0;
   #wasProven = false;
   #evidence: Evidence[] = [];
+  /** The responses that came before the latest proof. */
+  #outdated: readonly Evidence[] = [];
   /** The newest object that the player has requested. */
   #last: ObjectKey | undefined;
 
@@ -100,7 +108,14 @@ export class Matcher {
 
   /** Whether the viewer gets bytes of its own under the channel's names. */
   get isMarked(): boolean {
-    return (this.#doubt?.requestsLeft ?? 0) > 0;
+    return this.staysOut || (!!this.#doubt && this.#doubt.age < REPORTED);
+  }
+
+  /** Whether it leaves the tree for that reason, until its next try. */
+  get staysOut(): boolean {
+    if (!this.#doubt) return false;
+    const { age, strikes, pause } = this.#doubt;
+    return age < (strikes > 1 ? PAUSE.longest * (strikes - 1) : pause);
   }
 
   /** Whether the viewer gets the signed bytes, but cannot share them for want of samples. */
@@ -112,10 +127,10 @@ export class Matcher {
   requested({ url, discontinuity }: Requested): void {
     const doubt = this.#doubt;
     if (!doubt) return;
-    doubt.requestsLeft -= 1;
+    doubt.age += 1;
     if (doubt.strikes > 1) return;
     if (discontinuity !== doubt.request.discontinuity) this.#doubt = undefined;
-    if (!byAnalogy(url, doubt.request.url, doubt.request.url)) doubt.requestsLeft = 0;
+    if (!byAnalogy(url, doubt.request.url, doubt.request.url)) doubt.age = Infinity;
   }
 
   get #neededProofs(): number {
@@ -125,7 +140,7 @@ export class Matcher {
   /** `track` has the descriptors of the track that the request is for, in order. */
   match(request: Requested, track: readonly Descriptor[]): Match {
     const objects = current(track);
-    if (this.isMarked) return { verdict: "cdn" };
+    if (this.staysOut) return { verdict: "cdn" };
     const object = this.#find(request, objects);
     if (!object) return this.#place(request, objects);
     const { key, uri, isUnread } = object;
@@ -161,11 +176,14 @@ export class Matcher {
   weigh(track: readonly Descriptor[]): Requested | undefined {
     if (this.#evidence.length === 0) return undefined;
     const [objects, before] = [current(track), this.#pair];
-    this.#evidence = this.#evidence.filter((evidence) => {
+    this.#evidence = this.#evidence.filter((evidence, position, all) => {
       const [equal, another] = objects.filter(evidence.equals);
       // Silence has the same bytes in many segments, which proves nothing.
-      if (equal && !another) this.#prove(evidence, equal);
-      return !equal && !this.#contradicts(evidence.request, objects);
+      if (equal && !another) {
+        this.#prove(evidence, equal);
+        this.#outdated = all.slice(0, position);
+      }
+      return !equal && !this.#contradicts(evidence, objects);
     });
     return this.#pair === before ? undefined : this.#pair?.request;
   }
@@ -300,19 +318,30 @@ export class Matcher {
   }
 
   /** Handles a response that equals no object. Returns whether its object is signed. */
-  #contradicts(request: Requested, objects: Descriptor[]): boolean {
+  #contradicts(evidence: Evidence, objects: Descriptor[]): boolean {
+    const { request } = evidence;
     const object = this.#find(request, objects, true);
     if (!object || !isCertain(request, object, objects, false)) return false;
     // Unread objects and segments in parts have no hashes.
     if (object.length === 0 || (object.byteRange && !request.range)) return true;
     const differences = this.urls.differences(request.url, object.uri);
     const isKnown = request.hasCredentials || differences.some(({ field }) => field !== "host");
-    if (isKnown && !this.#wasProven) {
-      const strikes = (this.#doubt?.strikes ?? 0) + Number(this.#proofs > 0 || !this.isMarked);
-      this.#doubt = { request, strikes, requestsLeft: DOUBTED_REQUESTS * strikes };
+    const isSuspect = isKnown && !this.#wasProven;
+    if (this.#outdated.includes(evidence)) {
+      // Equal bytes have followed, so this only asks for more of them.
+      if (isSuspect) this.#doubt ??= { request, strikes: 1, pause: PAUSE.first, age: Infinity };
+      return true;
     }
+    if (isSuspect) this.#raiseDoubt(request);
     [this.#pair, this.#proofs] = [undefined, 0];
     return true;
+  }
+
+  #raiseDoubt(request: Requested): void {
+    let { strikes, pause } = this.#doubt ?? { strikes: 1, pause: PAUSE.first };
+    if (this.#doubt && this.#proofs > 0) strikes += 1;
+    else if (this.#doubt && !this.staysOut) pause = Math.min(pause * 2, PAUSE.longest);
+    this.#doubt = { request, strikes, pause, age: 0 };
   }
 }
 

@@ -111,7 +111,7 @@ export class ProxyEngine {
   }
 
   /** Whether a matcher has found this out about the viewer's CDN. */
-  has(finding: "isMarked" | "isProving" | "lacksRanges" | "cannotSample"): boolean {
+  has(finding: "isMarked" | "staysOut" | "isProving" | "lacksRanges" | "cannotSample"): boolean {
     return [...this.#matchers.values()].some((matcher) => matcher[finding]);
   }
 
