@@ -66,7 +66,7 @@ const apart = {
 };
 
 /** Removes the methods for types that `Scalar` in `client/src/media/protobuf.ts` does not allow. */
-const onlyOurScalars = patch(
+export const onlyOurScalars = patch(
   /binary-encoding\.js$/,
   /^ {4}(float|double|s?fixed\d+|sint\d+)\([^]*?^ {4}\}/gm,
   "",

@@ -1,10 +1,12 @@
-// Finds the class members whose names the adapter's bundle may shorten.
+// Finds the class members whose names the adapter's bundle and the script may shorten.
 import { readFile, readdir } from "node:fs/promises";
 import { join } from "node:path";
 import ts from "typescript";
 
 /** The classes that a page can reach. */
 const EXPORTED = ["Espalier", "EspalierPlayer"];
+/** With the script, it can reach these too. */
+export const OF_SCRIPT = ["AnyPlayer", "AskedViewer", "Volunteer"];
 /** The files whose types reach neither a page nor a worker nor a node: those of the two engines. */
 const INTERNAL_TYPES = "(engine.(?!types)|players.(?!figures|lookup|meter|urls))\\w+\\.ts$";
 
@@ -18,7 +20,7 @@ async function textsIn(folder, pattern) {
  * Returns a pattern for esbuild's `mangleProps`. A name stays if it is public, or if a string, the browser,
  * hls.js or a type outside the engines has it too.
  */
-export async function internalMembers() {
+export async function internalMembers(alsoExported = []) {
   const foreign = [
     ...(await textsIn("node_modules/typescript/lib", /^lib\.(dom|es).*\.d\.ts$/)),
     ...(await textsIn("node_modules/hls.js/dist", /^hls\.d\.ts$/)),
@@ -36,7 +38,9 @@ export async function internalMembers() {
     if (!node.name || !ts.isIdentifier(node.name)) return;
     if (ts.isClassElement(node) || ts.isParameterPropertyDeclaration(node, node.parent)) {
       const isPrivate = ts.getCombinedModifierFlags(node) & ts.ModifierFlags.Private;
-      const isExported = EXPORTED.includes(ts.findAncestor(node, ts.isClassLike)?.name?.text);
+      const isExported = [...EXPORTED, ...alsoExported].includes(
+        ts.findAncestor(node, ts.isClassLike)?.name?.text,
+      );
       (isExported && !isPrivate ? kept : members).add(node.name.text);
     } else if (ts.isTypeElement(node)) (hasInternalTypes ? members : kept).add(node.name.text);
   };

@@ -9,7 +9,10 @@ import { put } from "./put.mjs";
 
 const APACHE = new URL("../LICENSE-APACHE", import.meta.url);
 
-/** Builds a page from its directory. `bundles` are the options of esbuild for its scripts. */
+/**
+ * Builds a page from its directory. `bundles` are the options of esbuild for its scripts, and may have a function
+ * that `finish`es their code.
+ */
 export async function page(directory, bundles, styles = []) {
   const style = await Promise.all(
     [...styles, "src/style.css"].map((path) => read(directory, path)),
@@ -18,9 +21,10 @@ export async function page(directory, bundles, styles = []) {
   for (const name of await readdir(join(directory, "src")))
     if (name.endsWith(".html")) files.set(name, await read(directory, `src/${name}`));
   const metafiles = [];
-  for (const options of bundles) {
+  for (const { finish, ...options } of bundles) {
     const { outputFiles, metafile } = await bundle(directory, options);
-    for (const { path, contents } of outputFiles) files.set(`assets/${basename(path)}`, contents);
+    for (const { path, contents, text } of outputFiles)
+      files.set(`assets/${basename(path)}`, finish ? await finish(text) : contents);
     metafiles.push(metafile);
   }
   files.set("assets/licences.txt", await licencesOf(directory, metafiles));

@@ -34,6 +34,8 @@ pub struct Mesh {
     pub serves_all: bool,
     /// Whether the peer may use the CDN.
     pub cdn: CdnAccess,
+    /// Whether other viewers have shown that the CDN sends everybody the same video.
+    pub is_unmarked: bool,
 }
 
 /// What admission control allows a peer.

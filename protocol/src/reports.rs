@@ -106,6 +106,8 @@ pub struct PeerReport {
     pub marked_per_viewer: bool,
     /// Whether it cannot share because its URLs need samples, and the CDN ignores `Range`.
     pub cannot_sample: bool,
+    /// How many video segments in a row had the signed bytes, although the CDN knows who the viewer is.
+    pub equal_segments: u32,
     /// Whether the peer follows the mesh in its assignments.
     pub pulls: bool,
     /// The rate of its current downloads from the CDN, in bit/s of payload; 0 if there are none.

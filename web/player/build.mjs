@@ -1,6 +1,8 @@
 // Builds the player page into dist/.
+import { minify } from "terser";
 import { LOADS_ANYWHERE, PLAYER_PAGE, inject } from "../browsers.mjs";
-import { SOURCES } from "../bundle.mjs";
+import { SOURCES, onlyOurScalars } from "../bundle.mjs";
+import { OF_SCRIPT, internalMembers } from "../mangled.mjs";
 import { page } from "../page.mjs";
 
 /** Third-party players by file name. Their files have none of our code, so only upgrades change them. */
@@ -43,8 +45,19 @@ await page(import.meta.dirname, [
     },
   },
   {
+    // Every visitor of other people's pages loads this file, so its names are shortened.
+    entryPoints: { espalier: "../client/src/any/script.ts" },
+    alias: SOURCES,
+    format: "iife",
+    ...LOADS_ANYWHERE,
+    plugins: [...LOADS_ANYWHERE.plugins, onlyOurScalars],
+    minify: true,
+    mangleProps: await internalMembers(OF_SCRIPT),
+    finish: async (code) =>
+      (await minify(code, { ecma: 2016, safari10: true, compress: { passes: 2 } })).code,
+  },
+  {
     entryPoints: {
-      espalier: "../client/src/any/script.ts",
       "espalier-worker": "../client/src/any/worker.ts",
       rehearsal: "src/rehearsal/main.ts",
     },

@@ -105,8 +105,7 @@ impl EngineTask {
 
     /// Runs until `end` is cancelled, then says goodbye to the neighbours.
     pub(crate) async fn run(mut self, end: CancellationToken) {
-        let mut refresh = tokio::time::interval(REPORT_REFRESH);
-        refresh.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut refresh = crate::beat::interval(REPORT_REFRESH);
         // Moving one timer to a later time wakes no thread, unlike a new timer after each event.
         let mut timeout = std::pin::pin!(tokio::time::sleep_until(self.started));
         loop {
@@ -220,6 +219,7 @@ impl EngineTask {
                 self.request(SessionRequest::Neighbours(names.collect()));
                 let is_closed = assignment.mesh.cdn == core::CdnAccess::Closed;
                 self.tell_proxy(proxy::Event::CdnClosed(is_closed));
+                self.tell_proxy(proxy::Event::Unmarked(assignment.mesh.is_unmarked));
                 self.handle(Event::Assignment { assignment, upload_bps: self.upload_bps });
             }
             Err(faults) => {
@@ -362,6 +362,7 @@ impl EngineTask {
             cdn_bps,
             marked_per_viewer: proxy.is_marked,
             cannot_sample: proxy.cannot_sample,
+            equal_segments: proxy.equal_segments,
         };
         let report = convert::report_out(&report);
         self.outputs.reports.send_replace(report);

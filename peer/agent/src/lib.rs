@@ -18,6 +18,7 @@ mod agent;
 pub mod app;
 mod attendee;
 mod backoff;
+mod beat;
 mod cdn;
 mod completed_objects;
 mod config;

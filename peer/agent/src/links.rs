@@ -161,7 +161,9 @@ impl Links {
                 }
                 Err(_) => self.lose(peer, LinkDown::Lost),
             },
-            LinkEvent::Ping(bytes) => self.tell(Event::Ping { peer, bytes }),
+            LinkEvent::Ping(bytes, waited) => {
+                self.tell(Event::GatheredPing { peer, bytes, waited })
+            }
             LinkEvent::Acknowledged => {
                 let bytes = slot.measure(&mut self.backlog, 0, self.started.elapsed());
                 self.tell(Event::Buffered { peer, bytes });

@@ -63,6 +63,15 @@ pub enum Event {
         /// The whole message.
         bytes: Bytes,
     },
+    /// The same from a shell that lets packets gather before it reads them.
+    GatheredPing {
+        /// The sender.
+        peer: PeerId,
+        /// The whole message.
+        bytes: Bytes,
+        /// How long ago it arrived. The sender must not take this time for a queue in its uplink.
+        waited: Duration,
+    },
     /// The number of bytes on a link that the transport still has to deliver. The shell must report
     /// every decrease and may report the number at any other time. The number must include every
     /// [`Command::SendFrame`](crate::Command::SendFrame) polled so far.

@@ -10,19 +10,24 @@
 //! causes as many wake-ups on both peers as a chunk. Pings are therefore omitted while other data
 //! arrives, and are rare between two segments of a stream.
 //!
+//! Silence counts only while something is expected. Most links, such as those to standbys and suppliers,
+//! carry nothing for minutes. They stay silent too, apart from a rare ping that measures the round trip.
+//!
 //! This module does not decide how the peer reacts to silence or death.
 
 use core::time::Duration;
 
 use crate::frame::{PING_LENGTH, Ping};
 
-/// How long a source or standby may be silent before it is pinged.
+/// How long a source may be silent before it is pinged.
 pub const PING_AFTER: Duration = Duration::from_millis(500);
 /// How long to wait for a sign of life after a ping before sending another.
 pub const PING_AGAIN_AFTER: Duration = Duration::from_millis(250);
 /// The maximum time between pings, however much data arrives. It keeps the round-trip time up to
 /// date.
 pub const RTT_INTERVAL: Duration = Duration::from_secs(5);
+/// The same for a link that is not in use.
+const IDLE_INTERVAL: Duration = Duration::from_secs(20);
 /// A new link is pinged at doubling intervals, from this one on. A native offerer drops its pings until it has heard the other side,
 /// and with Wi-Fi it takes several to find the shortest round trip.
 const FIRST_INTERVAL: Duration = Duration::from_millis(100);
@@ -51,6 +56,10 @@ pub(crate) struct Liveness {
     heard: Duration,
     /// Whether the remote peer is a source or a standby of this peer.
     is_source: bool,
+    /// Whether the link is in use, so that its silence always counts.
+    is_watched: bool,
+    /// From when on its silence counts, if it does.
+    expected_since: Option<Duration>,
     /// The nonce and the time of the newest ping.
     pinged: Option<(u64, Duration)>,
     /// When the first ping since the last answer was sent.
@@ -68,6 +77,8 @@ impl Liveness {
             opened: now,
             heard: now,
             is_source: true,
+            is_watched: true,
+            expected_since: Some(now),
             pinged: None,
             unanswered_since: None,
             rtt: None,
@@ -78,6 +89,22 @@ impl Liveness {
     /// Records that a message arrived or was acknowledged.
     pub(crate) fn on_bytes(&mut self, now: Duration) {
         self.heard = self.heard.max(now);
+        self.expected_since = self.expected_since.filter(|_| self.is_watched);
+    }
+
+    /// Records that this peer has asked something, so that the silence counts until the next byte.
+    pub(crate) fn expect(&mut self, now: Duration) {
+        self.expected_since.get_or_insert(now);
+    }
+
+    /// Returns whether anything has arrived within the last second.
+    pub(crate) fn is_heard(&self, now: Duration) -> bool {
+        now < self.heard + SILENT_AFTER
+    }
+
+    /// Returns since when the link is silent although something is expected.
+    fn silent_since(&self) -> Option<Duration> {
+        self.expected_since.map(|since| since.max(self.heard))
     }
 
     /// Handles a pong. Only the answer to the newest ping is used to measure the round-trip time.
@@ -99,9 +126,12 @@ impl Liveness {
     }
 
     /// Sets whether the remote peer is a source or a standby, which is pinged earlier than other
-    /// peers.
-    pub(crate) fn set_source(&mut self, is_source: bool) {
-        self.is_source = is_source;
+    /// peers, and whether the link is in use. One that comes into use is pinged at once.
+    pub(crate) fn set_role(&mut self, is_source: bool, is_watched: bool, now: Duration) {
+        (self.is_source, self.is_watched) = (is_source, is_watched);
+        if is_watched {
+            self.expect(now.saturating_sub(PING_AFTER));
+        }
     }
 
     /// Returns whether the remote peer is a source or a standby.
@@ -116,9 +146,12 @@ impl Liveness {
         };
         // Of a peer that is neither source nor standby, only the death matters.
         let silence = if self.is_source { PING_AFTER } else { SILENT_AFTER };
-        let unheard = if at >= self.heard { at + PING_AGAIN_AFTER } else { self.heard + silence };
-        let interval = at.saturating_sub(self.opened).clamp(FIRST_INTERVAL, RTT_INTERVAL);
-        unheard.min(at + interval)
+        let unheard = self
+            .silent_since()
+            .map(|since| if at >= since { at + PING_AGAIN_AFTER } else { since + silence });
+        let longest = if self.is_watched { RTT_INTERVAL } else { IDLE_INTERVAL };
+        let measuring = at + at.saturating_sub(self.opened).clamp(FIRST_INTERVAL, longest);
+        unheard.map_or(measuring, |unheard| unheard.min(measuring))
     }
 
     /// Returns a ping with this nonce if one is due.
@@ -128,12 +161,13 @@ impl Liveness {
         }
         self.pinged = Some((nonce, now));
         self.unanswered_since.get_or_insert(now);
+        self.expect(now);
         Some(Ping::Ping(nonce).encode())
     }
 
     #[must_use]
     pub(crate) fn health(&self, now: Duration) -> Health {
-        let silence = now.saturating_sub(self.heard);
+        let silence = now.saturating_sub(self.silent_since().unwrap_or(now));
         if silence >= DEAD_AFTER {
             Health::Dead
         } else if silence >= SILENT_AFTER {
@@ -152,11 +186,9 @@ impl Liveness {
     /// Returns when the next ping is due or the health changes, whichever comes first.
     #[must_use]
     pub(crate) fn timeout(&self, now: Duration) -> Duration {
-        let change = match self.health(now) {
-            Health::Alive => self.heard + SILENT_AFTER,
-            Health::Silent | Health::Dead => self.heard + DEAD_AFTER,
-        };
-        self.next_ping().min(change.max(now))
+        let limit = if self.health(now) == Health::Alive { SILENT_AFTER } else { DEAD_AFTER };
+        let change = self.silent_since().map(|since| (since + limit).max(now));
+        change.map_or(self.next_ping(), |change| change.min(self.next_ping()))
     }
 }
 
@@ -235,18 +267,50 @@ mod tests {
     #[test]
     fn a_neighbour_that_nothing_is_taken_from_is_pinged_more_seldom() {
         let mut liveness = settled();
-        liveness.set_source(false);
+        liveness.set_role(false, true, later(0));
         liveness.on_bytes(later(1));
         assert!(liveness.take_ping(2, later(1_000)).is_none());
-        liveness.set_source(true);
+        liveness.set_role(true, true, later(0));
         assert!(liveness.take_ping(2, later(1_000)).is_some());
+    }
+
+    /// Returns a link that went out of use, and was last heard, when the first minute had passed.
+    fn idle() -> (Liveness, Duration) {
+        let (mut liveness, now) = (Liveness::new(Duration::ZERO), MS * 60_000);
+        liveness.set_role(true, false, now);
+        assert!(liveness.take_ping(1, now).is_some());
+        liveness.on_bytes(now + MS);
+        (liveness, now)
+    }
+
+    #[test]
+    fn an_idle_link_is_silent_without_being_doubted_until_its_rare_ping_is_not_answered() {
+        let (mut liveness, start) = idle();
+        let pinged_at = start + IDLE_INTERVAL;
+        assert_eq!(
+            (liveness.timeout(start), liveness.health(pinged_at)),
+            (pinged_at, Health::Alive)
+        );
+        assert!(liveness.take_ping(2, pinged_at).is_some());
+        assert_eq!(liveness.timeout(pinged_at), pinged_at + PING_AGAIN_AFTER);
+        assert_eq!(liveness.health(pinged_at + DEAD_AFTER), Health::Dead);
+    }
+
+    #[test]
+    fn a_link_that_comes_into_use_has_half_a_second_to_answer() {
+        let (mut liveness, start) = idle();
+        let now = start + MS * 10_000;
+        liveness.set_role(true, true, now);
+        assert!(liveness.take_ping(2, now).is_some());
+        let health = [499, 500].map(|ms| liveness.health(now + MS * ms));
+        assert_eq!(health, [Health::Alive, Health::Silent]);
     }
 
     #[test]
     fn several_pings_go_out_before_a_link_is_silent_or_dead() {
         for (is_source, until, at_least) in [(true, SILENT_AFTER, 2), (false, DEAD_AFTER, 12)] {
             let mut liveness = settled();
-            liveness.set_source(is_source);
+            liveness.set_role(is_source, true, later(0));
             let mut now = later(1);
             liveness.on_bytes(now);
             let mut pings = 0;

@@ -49,6 +49,10 @@ impl Pace {
         }
     }
 
+    pub(crate) fn is_owing(&self) -> bool {
+        self.since.is_some()
+    }
+
     /// Lets a bad estimate of an idle neighbour fade, so that it is tried again.
     pub(crate) fn forgive(&mut self) {
         self.wasted /= 2;

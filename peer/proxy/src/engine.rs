@@ -46,6 +46,8 @@ pub struct Statistics {
     pub stays_out: bool,
     /// Whether it cannot share because its URLs need samples, and the CDN ignores `Range`.
     pub cannot_sample: bool,
+    /// How many video segments in a row had the signed bytes, although the CDN knows who the viewer is.
+    pub equal_segments: u32,
 }
 
 impl ProxyEngine {
@@ -83,6 +85,7 @@ impl ProxyEngine {
             Event::CdnClosed(is_closed) => {
                 state.store.iter_mut().for_each(|store| store.is_cdn_closed = is_closed);
             }
+            Event::Unmarked(is_unmarked) => state.matcher(TrackKind::Variant).vouch(is_unmarked),
             Event::Published(publication) => self.on_publication(publication),
             Event::Download(id, request) => {
                 self.downloads.insert(id, Download::new(state, id, request));
@@ -188,6 +191,10 @@ impl ProxyEngine {
             is_marked: state.is_marked(),
             stays_out: state.matchers.values().any(Matcher::stays_out),
             cannot_sample: state.matchers.values().any(Matcher::cannot_sample),
+            equal_segments: state
+                .matchers
+                .get(&TrackKind::Variant)
+                .map_or(0, Matcher::equal_segments),
         }
     }
 

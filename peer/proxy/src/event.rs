@@ -52,6 +52,8 @@ pub enum Event {
     },
     /// Whether admission control closes the CDN to this viewer.
     CdnClosed(bool),
+    /// Whether the audience has shown that the CDN sends everybody the same video.
+    Unmarked(bool),
     /// The relay engine has published something.
     Published(Publication),
     /// A signed object is to be downloaded. A [`DownloadSource`](crate::DownloadSource) follows.

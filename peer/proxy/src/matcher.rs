@@ -22,6 +22,8 @@ use crate::urls::{Difference, Field, Urls, by_analogy, server};
 
 /// How many equal segments a viewer with credentials needs. A/B watermarks agree in every second one.
 const PROOFS: u32 = 6;
+/// So many are enough for a viewer that samples each segment, once the audience has shown that there is no mark.
+const VOUCHED_PROOFS: u32 = 2;
 /// Each strike of a doubt asks for as many more, up to so many strikes.
 const MAX_STRIKES: u32 = 4;
 /// The signer may read nothing while a viewer stays out of the tree, so the viewer tries again after a pause of
@@ -85,6 +87,13 @@ struct Pair {
     is_redirected: bool,
 }
 
+impl Pair {
+    /// Returns whether the CDN can tell from a request who the viewer is.
+    fn is_personal(&self, request: &Requested) -> bool {
+        request.has_credentials || self.fields.keys().any(|field| *field != Field::Host)
+    }
+}
+
 /// The viewer has got bytes of its own under the channel's names, before it had proved that it gets the same.
 #[derive(Debug)]
 struct Doubt {
@@ -114,6 +123,9 @@ pub(crate) struct Matcher {
     pairs: Vec<Pair>,
     proofs: u32,
     was_proven: bool,
+    /// Whether the audience has shown that the stream is unmarked, and whether the viewer relies on that.
+    is_unmarked: bool,
+    is_vouched: bool,
     evidence: Vec<Evidence>,
     /// How many of these responses came before the latest proof.
     outdated: usize,
@@ -135,6 +147,19 @@ impl Matcher {
     /// Returns whether the viewer gets the signed bytes, but cannot share them for want of samples.
     pub(crate) fn cannot_sample(&self) -> bool {
         self.lacks_ranges && self.pairs.last().is_some_and(|pair| !pair.fields.is_empty())
+    }
+
+    /// Returns how many segments in a row were equal although the CDN knows who the viewer is.
+    pub(crate) fn equal_segments(&self) -> u32 {
+        let is_known = self.pairs.last().is_some_and(|pair| pair.is_personal(&pair.request));
+        if is_known && self.doubt.is_none() { self.proofs } else { 0 }
+    }
+
+    /// Sets what the audience has shown. A viewer that already relies on it goes on sampling. Otherwise one
+    /// ad would send a whole audience back to the CDN.
+    pub(crate) fn vouch(&mut self, is_unmarked: bool) {
+        self.is_unmarked = is_unmarked;
+        self.is_vouched |= is_unmarked && self.equal_segments() >= VOUCHED_PROOFS;
     }
 
     /// Sets the policy's `viewer_address_parts`. Evidence about other parts is outdated.
@@ -351,8 +376,11 @@ impl Matcher {
 
     fn is_proven(&self, request: &Requested, object: &Descriptor) -> bool {
         self.pair_for(request, object).is_some_and(|pair| {
-            let has_own_urls = pair.fields.keys().any(|it| *it != Field::Host);
-            self.proofs >= self.needed_proofs() || !(has_own_urls || request.has_credentials)
+            let is_sampled =
+                !(self.lacks_ranges || pair.is_redirected || object.key.track.is_parts());
+            self.proofs >= self.needed_proofs()
+                || self.is_vouched && is_sampled
+                || !pair.is_personal(request)
         })
     }
 
@@ -385,6 +413,7 @@ impl Matcher {
         self.pairs.retain(|pair| pair.object.key.track != object.key.track);
         self.pairs.drain(..self.pairs.len().saturating_sub(MAX_PAIRS - 1));
         self.pairs.push(Pair { request, object, fields, is_redirected });
+        self.vouch(self.is_unmarked);
     }
 
     fn needed_proofs(&self) -> u32 {
@@ -403,6 +432,7 @@ impl Matcher {
         let differences = self.urls.differences(&request.url, &object.uri);
         let has_own_url = differences.iter().any(|difference| difference.field != Field::Host);
         let is_suspect = !self.was_proven && (request.has_credentials || has_own_url);
+        self.is_vouched = false;
         if is_outdated {
             // Equal bytes have followed, so this only asks for more of them.
             let request = request.clone();

@@ -53,7 +53,9 @@ impl Reception {
         }
         self.requests = state.player.requests;
         self.had_master = master.is_some();
-        self.due_at = state.now + TICK;
+        // Whole multiples let the shell wake once for all its timers.
+        self.due_at =
+            TICK * u32::try_from(state.now.as_millis() / TICK.as_millis() + 1).unwrap_or(u32::MAX);
         state.is_due(self.due_at);
 
         self.expects_player |= has_request;

@@ -47,6 +47,7 @@ fn mesh(faults: &mut Faults, given: &v1::Mesh) -> Mesh {
         suppliers: ids("suppliers", &given.suppliers),
         takers: ids("takers", &given.takers),
         serves_all: given.serves_all,
+        is_unmarked: given.is_unmarked,
         cdn: match given.cdn() {
             v1::CdnAccess::Unspecified => CdnAccess::Open,
             v1::CdnAccess::Seed => CdnAccess::Seed,
@@ -66,6 +67,7 @@ fn mesh_out(mesh: &Mesh) -> v1::Mesh {
         suppliers: ids(&mesh.suppliers),
         takers: ids(&mesh.takers),
         serves_all: mesh.serves_all,
+        is_unmarked: mesh.is_unmarked,
         cdn: cdn.into(),
     }
 }
@@ -188,6 +190,7 @@ mod tests {
                 suppliers: vec![PeerId(7)],
                 takers: vec![PeerId(8)],
                 serves_all: true,
+                is_unmarked: true,
                 cdn: CdnAccess::Closed,
             },
         }

@@ -321,6 +321,10 @@ pub struct Mesh {
     /// It applies only while the peer has a session and a neighbour that can deliver.
     #[prost(enumeration = "CdnAccess", tag = "4")]
     pub cdn: i32,
+    /// Whether other viewers have shown that the CDN sends everybody the same video. A viewer that samples each segment
+    /// then needs two equal ones instead of six. Nodes before 0.6.0 never set it.
+    #[prost(bool, tag = "5")]
+    pub is_unmarked: bool,
 }
 /// The source of one stripe of a track. The stripe consists of the chunks whose index modulo `stripes` is `stripe`. An
 /// assignment contains each stripe of a track exactly once, always with the same value of `stripes`.
@@ -524,6 +528,10 @@ pub struct Report {
     /// sample the segments.
     #[prost(bool, tag = "24")]
     pub cannot_sample: bool,
+    /// How many video segments in a row the viewer's CDN has sent it with the signed bytes, although the CDN knows who the
+    /// viewer is. Peers before 0.6.0 never set it.
+    #[prost(uint32, tag = "25")]
+    pub equal_segments: u32,
 }
 /// Consecutive segments of a track, by their sequence numbers.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -36,6 +36,7 @@ impl Network {
             backlogged_bytes,
             marked_per_viewer: own.is_marked,
             cannot_sample: own.cannot_sample,
+            equal_segments: own.equal_segments,
             ..PeerReport::default()
         }
     }

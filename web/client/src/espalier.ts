@@ -45,7 +45,7 @@ export class Espalier {
   /** The counters of the sessions that have ended. */
   private readonly past = noCounts();
   /** Bytes that the player has read by itself, and how many of them were reported to nodes. */
-  private findings = { markedPerViewer: false, cannotSample: false };
+  private findings = { markedPerViewer: false, cannotSample: false, equalSegments: 0 };
   private readonly plain = { read: 0, told: 0 };
 
   private options: EspalierOptions;
@@ -283,6 +283,11 @@ export class Espalier {
     return this.running?.isCdnRationed ?? false;
   }
 
+  /** @internal Whether the audience has shown that the CDN sends everybody the same video. */
+  get isUnmarked(): boolean {
+    return this.running?.isUnmarked ?? false;
+  }
+
   /** Whether there is a session with a node now. */
   get hasSession(): boolean {
     return this.isAttached;
@@ -305,9 +310,9 @@ export class Espalier {
   }
 
   /** @internal Sets why the viewer cannot share. The node hears of a change at once, because it may leave. */
-  setFindings(markedPerViewer: boolean, cannotSample: boolean): void {
+  setFindings(markedPerViewer: boolean, cannotSample: boolean, equalSegments = 0): void {
     const before = this.findings;
-    this.findings = { markedPerViewer, cannotSample };
+    this.findings = { markedPerViewer, cannotSample, equalSegments };
     if (before.markedPerViewer !== markedPerViewer || before.cannotSample !== cannotSample)
       this.running?.report();
   }

@@ -32,7 +32,7 @@ function framed<T extends DescMessage>(schema: T, value: MessageInitShape<T>): U
 const TRAILERS = new TextEncoder().encode("grpc-status: 0\r\n");
 const END = new Uint8Array([128, 0, 0, 0, TRAILERS.length, ...TRAILERS]);
 
-/** Returns the latencies in the reports that a node gets within three seconds. */
+/** Returns the latencies in the reports that a node gets at once and in the next three seconds. */
 async function reported(more: Partial<EspalierOptions>): Promise<number[]> {
   const latencies: number[] = [];
   const answer = (uri: string, body: Uint8Array) => {
@@ -73,17 +73,17 @@ async function reported(more: Partial<EspalierOptions>): Promise<number[]> {
 }
 
 test("a node is told how far behind live the player is", async () => {
-  expect(await reported({ latencyMs: () => 8_000.4 })).toEqual([8_000, 8_000, 8_000]);
+  expect(await reported({ latencyMs: () => 8_000.4 })).toEqual([8_000, 8_000, 8_000, 8_000]);
 });
 
 test.each([undefined, 0, -1, NaN, Infinity])("for %s, an estimate is sent", async (told) => {
-  expect(await reported({ latencyMs: () => told })).toEqual([0, 0, 0]);
+  expect(await reported({ latencyMs: () => told })).toEqual([0, 0, 0, 0]);
 });
 
 test("if a player reports nothing, or throws, an estimate is sent", async () => {
   const fails = () => {
     throw new Error("a mistake of the page's own");
   };
-  expect(await reported({})).toEqual([0, 0, 0]);
-  expect(await reported({ latencyMs: fails })).toEqual([0, 0, 0]);
+  expect(await reported({})).toEqual([0, 0, 0, 0]);
+  expect(await reported({ latencyMs: fails })).toEqual([0, 0, 0, 0]);
 });

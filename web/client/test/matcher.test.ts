@@ -44,6 +44,8 @@ test.each(Object.entries<any[]>(cases))("%s", (_, steps) => {
         ignore: () => urls.ignore(step.parts),
         lack_ranges: () => (matcher.lacksRanges = true),
         marked: () => check(matcher.isMarked).toBe(step.expect),
+        vouch: () => matcher.vouch(step.unmarked),
+        equal_segments: () => check(matcher.equalSegments).toBe(step.expect),
         stays_out: () => check(matcher.staysOut).toBe(step.expect),
         own_url: () => check(matcher.ownUrl(request.url)).toBe(filled(step.expect, n)),
         match() {

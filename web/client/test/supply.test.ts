@@ -182,7 +182,7 @@ test("a viewer with a cookie and bytes of its own gets nothing from the tree, an
   await pass(0);
   expect(replies).toEqual([{ type: "cdn" }]);
   fetched(bytesOf(36).fill(0, 70_000, 70_001).buffer, 10, false);
-  await vi.waitFor(() => expect(viewer.setFindings).toHaveBeenLastCalledWith(true, false));
+  await vi.waitFor(() => expect(viewer.setFindings).toHaveBeenLastCalledWith(true, false, 0));
 });
 
 test("responses from before joining count as proof", async () => {

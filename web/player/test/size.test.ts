@@ -10,3 +10,7 @@ test("beside hls.js and Espalier's client, the page loads at most 80 kB with gzi
   expect(own).toContain("assets/main.js");
   expect(own.reduce((sum, name) => sum + gzipped(read(name)), 0)).toBeLessThanOrEqual(80_000);
 });
+
+test("the script for any player has at most 95 kB with gzip", () => {
+  expect(gzipped(read("assets/espalier.js"))).toBeLessThanOrEqual(95_000);
+});

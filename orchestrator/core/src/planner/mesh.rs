@@ -10,6 +10,7 @@ use espalier_protocol::{CdnAccess, Mesh, PeerId, PeerReport, Span};
 use twox_hash::XxHash3_64;
 
 use super::guest_network::{Purpose, Standing};
+use super::marks::Witness;
 use super::place::FAR;
 use super::records::{NodeRef, PeerRef};
 use super::upload::MIN_START_BPS;
@@ -37,6 +38,7 @@ pub(crate) struct Member {
     pub(super) refills: bool,
     /// Whether it was last told to serve all its neighbours.
     serves_all: bool,
+    pub(super) witness: Witness,
     /// From its last report.
     pub(super) spare_bps: u64,
     pub(super) span: Option<Span>,
@@ -50,12 +52,13 @@ pub(crate) struct Member {
 impl Forest {
     pub(crate) fn mesh_of(&self, peer: PeerRef) -> Mesh {
         let ids = |peers: &[PeerRef]| peers.iter().map(|it| self[*it].id).collect();
-        let Member { suppliers, takers, access, serves_all, .. } = &self[peer].mesh;
+        let Member { suppliers, takers, access, serves_all, witness, .. } = &self[peer].mesh;
         Mesh {
             suppliers: ids(suppliers),
             takers: ids(takers),
             serves_all: *serves_all,
             cdn: *access,
+            is_unmarked: witness.is_told,
         }
     }
 
@@ -85,6 +88,7 @@ impl Forest {
         }
         self[peer].mesh.is_shifted = report.is_shifted;
         self.set_span(peer, report.span, report.keeps);
+        self.weigh_marks(peer, report);
         self.admit(peer, report);
         self.supply(peer);
     }

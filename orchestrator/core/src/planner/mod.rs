@@ -24,6 +24,7 @@ pub(crate) mod guests;
 mod helpers;
 mod hubs;
 mod improve;
+mod marks;
 pub(crate) mod members;
 mod mesh;
 mod moves;
@@ -92,6 +93,8 @@ pub(crate) struct Forest {
     admission: admission::Admission,
     /// Whether any peer has reported that it supports the mesh.
     has_mesh: bool,
+    /// The evidence that the stream has no watermark.
+    unmarked_score: i32,
     mesh_changes: BTreeSet<PeerId>,
     positions: positions::Positions,
     /// The helpers and bridges.

@@ -158,3 +158,46 @@ fn viewers_with_a_late_parent_go_to_a_supplier_with_a_free_slot() {
         assert!(new != parent && suppliers.contains(&new), "{id}: {new}, {suppliers:?}");
     }
 }
+
+/// Returns whether a newcomer is told that the stream is unmarked, after viewers have reported so many equal
+/// segments. `None` is a mark.
+fn is_unmarked_after(segments: &[Option<u32>], are_guests: bool) -> bool {
+    let mut world = audience(None);
+    if are_guests {
+        world.is_guest = |id| id >= 100;
+    }
+    let report = PeerReport { pulls: true, ..PeerReport::default() };
+    for (id, equal) in (100..).zip(segments) {
+        world.join(id, Contributor, 20 * MBIT);
+        let equal_segments = equal.unwrap_or(0);
+        let report = PeerReport { equal_segments, marked_per_viewer: equal.is_none(), ..report };
+        // A repeated report counts once.
+        (0..3).for_each(|_| world.event(CellEvent::Report { peer: peer(id), report }));
+    }
+    world.event(CellEvent::Report { peer: peer(1), report });
+    world.run(1);
+    mesh(&world, 1).is_unmarked
+}
+
+#[test]
+fn several_viewers_with_tokens_prove_for_all_that_a_stream_is_unmarked() {
+    for (segments, are_guests, expected) in [
+        (&[Some(4), Some(4)][..], false, true),
+        (&[Some(2), Some(2), Some(2), Some(2)], false, true),
+        (&[Some(3), Some(4)], false, false),
+        (&[Some(1_000)], false, false),
+        (&[Some(6); 20], true, false),
+        (&[Some(6), Some(6), Some(6), Some(6), None], false, false),
+        (&[None, Some(6), Some(6), Some(6)], false, false),
+        (&[None, Some(6), Some(6), Some(6), Some(6)], false, true),
+    ] {
+        assert_eq!(is_unmarked_after(segments, are_guests), expected, "{segments:?}, {are_guests}");
+    }
+}
+
+#[test]
+fn the_lucky_viewers_of_a_large_marked_audience_prove_nothing() {
+    let luck = [None, Some(1), None, Some(2), None, Some(1), None, Some(6)];
+    let segments: Vec<_> = luck.into_iter().cycle().take(80).collect();
+    assert!(!is_unmarked_after(&segments, false));
+}

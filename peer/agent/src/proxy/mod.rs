@@ -107,7 +107,7 @@ impl Proxy {
         });
         let shell = Shell {
             engine,
-            started: Instant::now(),
+            started: crate::beat::last_second(),
             timer: None,
             last_id: 0,
             requests: HashMap::new(),

@@ -95,15 +95,15 @@ impl Session {
         let mut observed = std::pin::pin!(observe(stun, node).fuse());
         let mut public = self.port.port.public.subscribe();
         public.mark_changed();
-        let mut ticks = tokio::time::interval(match welcome.report_interval_ms {
+        let mut ticks = crate::beat::interval(match welcome.report_interval_ms {
             0 => DEFAULT_REPORT_INTERVAL,
             ms => Duration::from_millis(ms.into()),
         });
-        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let (mut reports, mut position) = (self.reports.clone(), None);
         let events = self.events.clone();
         events.send(SessionEvent::Welcomed(Box::new(welcome))).await.map_err(|_| LEFT)?;
         send(outgoing, self.state.messages()).await?;
+        self.report(outgoing);
         loop {
             // Receives from the node only when the engine's task has room for an event. So this
             // loop never waits for that task and always drains its requests.
@@ -129,7 +129,7 @@ impl Session {
                 Ok(()) = public.changed() => send(outgoing, self.new_profile()).await?,
                 Some(()) = OptionFuture::from(moving.map(sleep_until)) => return Err(Outcome::Moving),
                 Ok(()) = reports.changed() => if has_jumped(&mut position, &reports.borrow()) {
-                    ticks.reset_immediately();
+                    self.report(outgoing);
                 },
                 _ = ticks.tick() => self.report(outgoing),
             }

@@ -1,41 +1,56 @@
-//! Runs one peer connection, from the first signal until its sockets are closed.
+//! The task of one connection, from the first signal until its sockets are closed. It moves packets between
+//! the sockets and the [`Association`], and messages between that and the link's handle.
 //!
-//! One task does all jobs of a link side by side. The first job that fails gives the reason for the end.
+//! Each round reads all packets that have arrived, and only then sends, so one acknowledgement covers them.
+//! While media trickle in, or their acknowledgements, it lets them gather for a few milliseconds.
+//! A link on which nothing is in flight has no timer of its own, and wakes with the process's [beat].
 
+use std::future::poll_fn;
 use std::net::{IpAddr, SocketAddr};
 use std::panic::AssertUnwindSafe;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
-use futures::FutureExt;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
+use rtc::peer_connection::transport::RTCIceCandidateInit;
 use tokio::net::TcpStream;
-use tokio::sync::{Notify, mpsc, watch};
-use tokio::time::{sleep, timeout};
-use tokio_util::sync::CancellationToken;
-use webrtc::data_channel::{DataChannel, DataChannelEvent};
-use webrtc::peer_connection::{PeerConnection, RTCIceCandidateInit, RTCSessionDescription};
+use tokio::sync::mpsc::{self, error::TrySendError};
+use tokio::time::{Sleep, sleep, sleep_until};
 
-use super::handler::{Handler, Report};
-use super::link::{Candidate, Queues};
-use super::runtime::LinkRuntime;
+use super::association::{Association, LONGEST_CONTROL_PACKET, failed};
+use super::gatherer::{self, Gatherer};
+use super::link::{Candidate, Shared};
 use super::shared_port::{SharedPort, candidate};
-use super::{
-    CloseReason, LinkEvent, LinkId, MAX_MESSAGE_BYTES, MAX_SDP_BYTES, Signal, TransportConfig,
-    TransportEvent, settings, tunnels,
-};
+use super::sockets::{Run, Socket};
+use super::tunnels::{self, Inbox, Tunnels};
+use super::{CloseReason, LinkEvent, LinkId, TransportConfig, TransportEvent, addresses};
+use crate::{beat, lock};
 
 /// For so many steps of this time, a closing link may still pass on what was sent before. A time limit
 /// could pass while the process does not run.
 const DRAIN: (u32, Duration) = (10, Duration::from_millis(10));
-/// The largest message on the lossy channel, in bytes.
-const MAX_PING_BYTES: usize = 1024;
 /// How long UDP may take to open a link before TCP is tried.
 const TCP_DELAY: Duration = Duration::from_secs(1);
+/// The crate repeats unanswered connectivity checks at a fixed pace, 12 kbit/s for each connection. Many of
+/// them fill a narrow uplink, and then hold up the signals that they wait for. So until the link is open,
+/// these are the shortest sleeps in milliseconds after so many in a row that nothing has interrupted.
+const BACKOFF_MS: [u64; 5] = [0, 0, 100, 200, 500];
+/// For how long packets gather. The other side would take a ping's wait for a queue in its uplink, so packets
+/// gather only where the system tells when they have arrived.
+const GATHERING: Duration = Duration::from_millis(4);
+/// A round with so many packets is cheap enough, and a wait would slow a fast link down.
+const FULL_ROUND: usize = 16;
+/// How often a quiet link looks at ICE's timers.
+const QUIET_INTERVAL: Duration = Duration::from_secs(1);
+/// Acknowledgements are reported once they cover so many bytes or all, or after this time.
+const REPORTED: (usize, Duration) = (32 * 1024, Duration::from_millis(20));
 
-type Job = Result<(), CloseReason>;
-
+/// What a connection starts with.
 #[derive(Debug)]
 pub(super) struct Connection {
     pub(super) id: LinkId,
@@ -43,262 +58,371 @@ pub(super) struct Connection {
     pub(super) offer: Option<String>,
     pub(super) config: TransportConfig,
     pub(super) port: Arc<SharedPort>,
-    pub(super) runtime: Arc<LinkRuntime>,
+    pub(super) shared: Arc<Shared>,
     pub(super) events: mpsc::Sender<TransportEvent>,
-    pub(super) closing: CancellationToken,
-    pub(super) state: State,
 }
 
-#[derive(Debug, Default)]
-pub(super) struct State {
-    /// The bytes in the queue, and those that SCTP held at the last query.
-    pub(super) buffered: AtomicUsize,
-    /// Makes the sender query SCTP now.
-    pub(super) acknowledged: Notify,
-    progress: watch::Sender<Progress>,
+/// The result of some work beside the rounds.
+enum Errand {
+    Resolved(Vec<SocketAddr>),
+    /// UDP has had its time, and the other side accepts TCP here.
+    MayDial(SocketAddr),
+    Dialled(TcpStream),
+    Done,
 }
 
-/// The steps towards an open link.
-#[derive(Debug, Default)]
-struct Progress {
-    open_channels: u8,
-    /// Whether the other side has sent something, so that its channels are open too.
-    has_heard: bool,
-    is_open: bool,
+struct Running<'a> {
+    connection: &'a Connection,
+    association: Association,
+    sockets: Vec<Socket>,
+    tunnels: Arc<Tunnels>,
+    inbox: Inbox,
+    gatherer: Gatherer,
+    errands: FuturesUnordered<BoxFuture<'static, Errand>>,
+    open_by: Instant,
+    /// Candidates are applied only after the answer.
+    awaits_answer: bool,
+    /// Only the first TCP candidate is dialled, so that a neighbour cannot scan ports.
+    has_tcp_candidate: bool,
+    /// The number of sleeps in a row that nothing has interrupted.
+    timeouts: usize,
+    /// Until when the sockets are parked.
+    gathers_until: Option<Instant>,
+    /// The acknowledged bytes that were not reported yet, and the time of the last report.
+    unreported: usize,
+    reported_at: Instant,
 }
 
 impl Connection {
     /// Runs the link until it ends. Emits `Closed` last, unless this side has closed it and there is no room.
-    pub(super) async fn run(self: Arc<Self>, queues: Queues) {
+    pub(super) async fn run(mut self) {
+        let offer = self.offer.take();
         // The crate's parsers process data from the other peer here. A panic in them must end only
         // this link, and must be reported like every other end.
-        let end = AssertUnwindSafe(Box::pin(self.live(queues))).catch_unwind().await;
-        let reason = end.ok().and_then(Result::err).unwrap_or_else(|| failed("internal error"));
+        let end = AssertUnwindSafe(Box::pin(self.live(offer))).catch_unwind().await;
+        let (last, reason) = end.unwrap_or_else(|_| (Vec::new(), failed("internal error")));
         tracing::debug!(link = ?self.id, %reason, "the link is closed");
-        tokio::select! {
-            biased;
-            _ = self.emit(LinkEvent::Closed(reason)) => {}
-            () = self.closing.cancelled() => {}
-        }
-    }
-
-    async fn live(&self, queues: Queues) -> Job {
-        let (handler, reports) = Handler::new(Arc::clone(&self.runtime));
-        let rtc = settings::build(&self.config, self.runtime.clone(), Arc::new(handler));
-        let rtc = rtc.await.map_err(failed)?;
-        let end = self.work(&*rtc, queues, reports).await;
-        if let Err(error) = rtc.close().await {
-            tracing::debug!(%error, "closing a peer connection");
-        }
-        end
-    }
-
-    async fn work(
-        &self,
-        rtc: &dyn PeerConnection,
-        Queues { frames, pings, answer, candidates }: Queues,
-        mut reports: mpsc::Receiver<Report>,
-    ) -> Job {
-        let create = |name, init| rtc.create_data_channel(name, Some(init));
-        let data = create("data", settings::data_channel()).await.map_err(failed)?;
-        let ping = create("ping", settings::ping_channel()).await.map_err(failed)?;
-        let report = async {
-            while let Some(report) = reports.recv().await {
-                self.emit(LinkEvent::Signal(Signal::Candidate(report?))).await?;
-            }
-            Ok(())
-        };
-        let negotiate = async {
-            self.describe(rtc).await?;
-            tokio::try_join!(report, self.take_signals(rtc, answer, candidates))
-        };
-        let send = async {
-            self.open(&*data).await?;
-            drop(tokio::try_join!(
-                self.send_frames(&*data, frames),
-                self.send_pings(&*ping, pings)
-            ));
-            closed_by_remote().await
-        };
-        let frames = self.receive(&*data, MAX_MESSAGE_BYTES, LinkEvent::Frame);
-        let pings = self.receive(&*ping, MAX_PING_BYTES, LinkEvent::Ping);
-        let frames = frames.map(|end| end.and(Job::Err(CloseReason::Remote)));
-        let pings = futures::TryFutureExt::and_then(pings, |()| closed_by_remote());
-        tokio::try_join!(negotiate, send, frames, pings, self.closed_here()).map(drop)
-    }
-
-    /// Emits this side's offer or answer.
-    async fn describe(&self, rtc: &dyn PeerConnection) -> Job {
-        let (own, signal): (_, fn(String) -> Signal) = match self.offer.clone() {
-            None => (rtc.create_offer(None).await.map_err(failed)?, Signal::OfferSdp),
-            Some(sdp) if sdp.len() > MAX_SDP_BYTES => return Err(bad_signal("it is too large")),
-            Some(sdp) => {
-                let offer = RTCSessionDescription::offer(sdp).map_err(bad_signal)?;
-                rtc.set_remote_description(offer).await.map_err(bad_signal)?;
-                (rtc.create_answer(None).await.map_err(bad_signal)?, Signal::AnswerSdp)
-            }
-        };
-        let signal = signal(own.sdp.clone());
-        let public = self.port.admit(&own.sdp, &self.runtime.tunnels);
-        rtc.set_local_description(own).await.map_err(failed)?;
-        self.emit(LinkEvent::Signal(signal)).await?;
-        for candidate in public {
-            let json = serde_json::to_string(&candidate).map_err(failed)?;
-            self.emit(LinkEvent::Signal(Signal::Candidate(json))).await?;
-        }
-        Ok(())
-    }
-
-    /// Applies the answer if one is expected, and only then the candidates.
-    async fn take_signals(
-        &self,
-        rtc: &dyn PeerConnection,
-        mut answer: mpsc::Receiver<String>,
-        mut candidates: mpsc::Receiver<Candidate>,
-    ) -> Job {
-        if let Some(sdp) = answer.recv().await {
-            let answer = RTCSessionDescription::answer(sdp).map_err(bad_signal)?;
-            rtc.set_remote_description(answer).await.map_err(bad_signal)?;
-        }
-        // Only the first TCP candidate is dialled, so that a neighbour cannot scan ports.
-        let (tcp, mut addresses) = mpsc::channel(1);
-        let add = async move {
-            while let Some(candidate) = candidates.recv().await {
-                match candidate {
-                    Candidate::Udp(candidate) => self.add_candidate(rtc, candidate).await,
-                    Candidate::Tcp(address) => drop(tcp.try_send(address)),
-                }
-            }
-        };
-        tokio::join!(add, async { self.dial(rtc, addresses.recv().await?).await });
-        Ok(())
-    }
-
-    async fn add_candidate(&self, rtc: &dyn PeerConnection, candidate: RTCIceCandidateInit) {
-        // This does no harm. For example, this machine may lack the candidate's address family.
-        if let Err(error) = rtc.add_ice_candidate(candidate).await {
-            tracing::debug!(link = ?self.id, %error, "a candidate is not used");
-        }
-        self.runtime.nudge();
-    }
-
-    /// Carries the link over TCP, unless it opens without.
-    async fn dial(&self, rtc: &dyn PeerConnection, address: SocketAddr) -> Option<()> {
-        // A neighbour must not reach the services of this machine or of its cloud provider.
-        let IpAddr::V4(ip) = address.ip() else { return None };
-        let is_own = ip.is_loopback() && !self.config.bind.iter().any(IpAddr::is_loopback);
-        if is_own || ip.is_unspecified() || ip.is_link_local() {
-            return None;
-        }
-        timeout(TCP_DELAY, self.until(|it| it.is_open)).await.err()?;
-        let packets = tunnels::packets(TcpStream::connect(address).await.ok()?);
-        let (alias, carry) = self.runtime.tunnels.add_tcp(packets, None)?;
-        self.add_candidate(rtc, candidate(alias, false)).await;
-        carry.await;
-        Some(())
-    }
-
-    /// Opens the link when both channels are open and, on the accepting side, a message has arrived.
-    ///
-    /// The crate opens negotiated channels a moment after the SCTP handshake has ended. The two
-    /// sides treat messages that arrive within that moment differently:
-    /// - The side that started the handshake drops them. That is the offering side (see the DTLS
-    ///   role in `settings`).
-    /// - On the accepting side they make the channel reliable and ordered, which is wrong for
-    ///   pings.
-    ///
-    /// Therefore each side sends an empty frame when it opens the link. The offering side may
-    /// send frames early, but drops its pings until it has received a message.
-    async fn open(&self, data: &dyn DataChannel) -> Job {
-        let ready =
-            self.until(|it| it.open_channels == 2 && (it.has_heard || self.offer.is_none()));
-        let ready = timeout(self.config.open_timeout, ready).await;
-        ready.map_err(|_| failed("it did not open in time"))?;
-        self.runtime.settle();
-        data.send(BytesMut::new()).await.map_err(|_| CloseReason::Remote)?;
-        self.emit(LinkEvent::Open).await?;
-        self.advance(|it| it.is_open = true);
-        Ok(())
-    }
-
-    async fn send_pings(
-        &self,
-        channel: &dyn DataChannel,
-        mut pings: mpsc::Receiver<BytesMut>,
-    ) -> webrtc::error::Result<()> {
-        while let Some(ping) = pings.recv().await {
-            if self.state.progress.borrow().has_heard {
-                channel.send(ping).await?;
+        for event in last.into_iter().chain([LinkEvent::Closed(reason)]) {
+            tokio::select! {
+                biased;
+                _ = self.events.send((self.id, event)) => {}
+                () = self.shared.closing.cancelled() => return,
             }
         }
-        Ok(())
     }
 
-    /// Passes a channel's messages on until it ends. If the caller does not drain its events, the other
-    /// peer slows down, but late: the crate queues up to 512 messages before SCTP's receive window closes.
-    async fn receive(
-        &self,
-        from: &dyn DataChannel,
-        limit: usize,
-        to: fn(Bytes) -> LinkEvent,
-    ) -> Job {
-        while let Some(event) = from.poll().await {
-            match event {
-                DataChannelEvent::OnOpen => self.advance(|it| it.open_channels += 1),
-                DataChannelEvent::OnMessage(message) => {
-                    if !self.state.progress.borrow().has_heard {
-                        self.advance(|it| it.has_heard = true);
-                    }
-                    self.runtime.clock.on_message(Instant::now());
-                    if message.data.len() > limit {
-                        return Err(failed("the other peer sent too large a message"));
-                    } else if !message.data.is_empty() {
-                        self.until(|it| it.is_open).await;
-                        self.emit(to(message.data.freeze())).await?;
-                    }
-                }
-                DataChannelEvent::OnBufferedAmountLow => self.state.acknowledged.notify_one(),
-                DataChannelEvent::OnClosing | DataChannelEvent::OnClose => break,
-                DataChannelEvent::OnError | DataChannelEvent::OnBufferedAmountHigh | _ => {}
+    /// Returns the events that are still to be emitted, and why the link has ended.
+    async fn live(&self, offer: Option<String>) -> (Vec<LinkEvent>, CloseReason) {
+        let mut running = match Running::new(self, offer) {
+            Ok(running) => running,
+            Err(reason) => return (Vec::new(), reason),
+        };
+        let Err(reason) = running.work().await;
+        running.association.close();
+        drop(running.transmit(Instant::now()).await);
+        (running.association.events.into(), reason)
+    }
+}
+
+impl<'a> Running<'a> {
+    fn new(connection: &'a Connection, offer: Option<String>) -> Result<Self, CloseReason> {
+        let Connection { config, port, .. } = connection;
+        let now = Instant::now();
+        let awaits_answer = offer.is_none();
+        let (mut association, sdp) = Association::new(config, offer, now)?;
+        let bind = |address| {
+            let warn = |error: &_| tracing::warn!(%address, %error, "a link cannot use an address");
+            Socket::bind(address).inspect_err(warn).ok()
+        };
+        let sockets: Vec<_> =
+            addresses::to_bind(&config.bind).into_iter().filter_map(bind).collect();
+        if sockets.is_empty() {
+            return Err(failed("no local address can be bound"));
+        }
+        let (tunnels, inbox) = Tunnels::new();
+        for public in port.admit(&sdp, &tunnels) {
+            association.signal(serde_json::to_string(&public).map_err(failed)?);
+        }
+        sockets.iter().for_each(|socket| association.add_local(gatherer::host(socket.address)));
+        let lookups = config.stun.iter().cloned().map(gatherer::resolve);
+        let mut gatherer = Gatherer::default();
+        gatherer.unresolved = config.stun.len();
+        Ok(Self {
+            connection,
+            association,
+            sockets,
+            tunnels,
+            inbox,
+            gatherer,
+            errands: lookups.map(|lookup| lookup.map(Errand::Resolved).boxed()).collect(),
+            open_by: now + config.open_timeout,
+            awaits_answer,
+            has_tcp_candidate: false,
+            timeouts: 0,
+            gathers_until: None,
+            unreported: 0,
+            reported_at: now,
+        })
+    }
+
+    async fn work(&mut self) -> Result<std::convert::Infallible, CloseReason> {
+        let Connection { shared, .. } = self.connection;
+        // Moving one timer to a later time wakes no thread, unlike a new timer in each round.
+        let mut timer = pin!(sleep_until(self.open_by.into()));
+        let mut closing = pin!(shared.closing.cancelled());
+        loop {
+            let due_at = self.round().await?;
+            if timer.deadline() != due_at.into() {
+                timer.as_mut().reset(due_at.into());
+            }
+            tokio::select! {
+                biased;
+                () = &mut closing => return Err(self.drain().await),
+                () = self.wait(timer.as_mut()) => {}
             }
         }
-        Ok(())
     }
 
-    /// Ends the link when this side has closed it and nothing is buffered, or a moment later.
-    async fn closed_here(&self) -> Job {
-        self.closing.cancelled().await;
-        for _ in (0..DRAIN.0).take_while(|_| self.state.buffered.load(Ordering::Acquire) > 0) {
-            self.state.acknowledged.notify_one();
+    /// Gives what this side has sent a moment to be acknowledged.
+    async fn drain(&mut self) -> CloseReason {
+        for _ in 0..DRAIN.0 {
+            let is_over = self.round().await.is_err();
+            if is_over || self.connection.shared.buffered.load(Ordering::Acquire) == 0 {
+                break;
+            }
             sleep(DRAIN.1).await;
         }
-        Err(CloseReason::Local)
+        CloseReason::Local
     }
 
-    fn advance(&self, step: fn(&mut Progress)) {
-        self.state.progress.send_modify(step);
-        self.runtime.nudge();
+    /// Waits until there is something to do.
+    async fn wait(&mut self, timer: Pin<&mut Sleep>) {
+        let Connection { shared, events, .. } = self.connection;
+        let timeouts = std::mem::take(&mut self.timeouts);
+        let readable = poll_fn(|context| {
+            let is_ready =
+                self.sockets.iter().any(|socket| socket.poll_readable(context).is_ready());
+            if is_ready { Poll::Ready(()) } else { Poll::Pending }
+        });
+        tokio::select! {
+            biased;
+            Some(errand) = self.errands.next() => self.follow(errand),
+            () = shared.changed.notified() => {}
+            () = readable => {}
+            Some((alias, packet)) = self.inbox.recv() => self.take_tunnelled(&packet, alias),
+            _ = events.reserve(), if !self.association.events.is_empty() => {}
+            () = timer => self.timeouts = timeouts + 1,
+        }
     }
 
-    async fn until(&self, is_reached: impl Fn(&Progress) -> bool) {
-        drop(self.state.progress.subscribe().wait_for(is_reached).await);
+    /// Does all that is possible now. Returns when the next round is due.
+    async fn round(&mut self) -> Result<Instant, CloseReason> {
+        let now = Instant::now();
+        self.take_signals(now)?;
+        self.receive(now)?;
+        self.emit()?;
+        if self.gatherer.take_end() {
+            self.association.add_local(RTCIceCandidateInit::default());
+        }
+        let acknowledged = self.association.advance(now)?;
+        self.report(acknowledged, now);
+        let has_ping = matches!(self.association.events.back(), Some(LinkEvent::Ping(..)));
+        self.emit()?;
+        if has_ping {
+            // The answer can then share a packet with the acknowledgement.
+            tokio::task::yield_now().await;
+        }
+        self.take_messages(now)?;
+        self.transmit(now).await?;
+        if !self.association.is_open && now >= self.open_by {
+            return Err(failed("it did not open in time"));
+        }
+        Ok(self.due_at(now))
     }
 
-    async fn emit(&self, event: LinkEvent) -> Job {
-        self.events.send((self.id, event)).await.map_err(|_| CloseReason::Local)
+    fn due_at(&mut self, now: Instant) -> Instant {
+        let patience = self.association.patience(now);
+        let due_at = if self.association.is_open {
+            patience.map_or_else(|| beat::after(now, QUIET_INTERVAL), |patience| now + patience)
+        } else {
+            let shortest =
+                Duration::from_millis(BACKOFF_MS[self.timeouts.min(BACKOFF_MS.len() - 1)]);
+            self.open_by.min(now + patience.unwrap_or(QUIET_INTERVAL).max(shortest))
+        };
+        let report_at = (self.unreported > 0).then_some(self.reported_at + REPORTED.1);
+        [self.gatherer.due_at(), report_at, self.gathers_until]
+            .into_iter()
+            .flatten()
+            .fold(due_at, Instant::min)
     }
-}
 
-/// Ends the link after a moment, in which the last frames can still be received.
-async fn closed_by_remote() -> Job {
-    sleep(DRAIN.1 * DRAIN.0).await;
-    Err(CloseReason::Remote)
-}
+    fn take_signals(&mut self, now: Instant) -> Result<(), CloseReason> {
+        let mut queues = lock(&self.connection.shared.queues);
+        if let Some(sdp) = queues.answer.take() {
+            self.awaits_answer = false;
+            self.association.take_answer(sdp, now)?;
+        }
+        let count = if self.awaits_answer { 0 } else { queues.candidates.len() };
+        for candidate in queues.candidates.drain(..count) {
+            match candidate {
+                Candidate::Udp(candidate) => self.association.add_remote(candidate),
+                Candidate::Tcp(address)
+                    if !std::mem::replace(&mut self.has_tcp_candidate, true) =>
+                {
+                    self.errands
+                        .push(sleep(TCP_DELAY).map(move |()| Errand::MayDial(address)).boxed());
+                }
+                Candidate::Tcp(_) => {}
+            }
+        }
+        Ok(())
+    }
 
-pub(super) fn failed(error: impl ToString) -> CloseReason {
-    CloseReason::Failed(error.to_string())
-}
+    fn follow(&mut self, errand: Errand) {
+        match errand {
+            Errand::Resolved(addresses) => {
+                let sockets = self.sockets.iter().map(|socket| socket.address);
+                self.gatherer.ask(&addresses, sockets, Instant::now());
+            }
+            Errand::MayDial(address) if !self.association.is_open && self.may_reach(address) => {
+                let dial = TcpStream::connect(address);
+                self.errands
+                    .push(dial.map(|stream| stream.map_or(Errand::Done, Errand::Dialled)).boxed());
+            }
+            Errand::Dialled(stream) => {
+                let Some((alias, carry)) = self.tunnels.add_tcp(tunnels::packets(stream), None)
+                else {
+                    return;
+                };
+                self.association.add_remote(candidate(alias, false));
+                self.errands.push(carry.map(|()| Errand::Done).boxed());
+            }
+            Errand::MayDial(_) | Errand::Done => {}
+        }
+    }
 
-fn bad_signal(error: impl ToString) -> CloseReason {
-    CloseReason::BadSignal(error.to_string())
+    /// A neighbour must not reach the services of this machine or of its cloud provider.
+    fn may_reach(&self, address: SocketAddr) -> bool {
+        let IpAddr::V4(ip) = address.ip() else { return false };
+        let is_own =
+            ip.is_loopback() && !self.connection.config.bind.iter().any(IpAddr::is_loopback);
+        !(is_own || ip.is_unspecified() || ip.is_link_local())
+    }
+
+    fn receive(&mut self, now: Instant) -> Result<(), CloseReason> {
+        let is_due = self.gathers_until.take_if(|until| now >= *until).is_some();
+        for socket in &mut self.sockets {
+            let (mut count, mut has_media, mut is_stamped) = (0, false, false);
+            socket.receive(|packet, from, waited| {
+                count += 1;
+                has_media |= packet.len() > LONGEST_CONTROL_PACKET;
+                is_stamped = waited.is_some();
+                let at = waited.and_then(|waited| now.checked_sub(waited)).unwrap_or(now);
+                match self.gatherer.answered(packet, from) {
+                    Some(candidate) => self.association.add_local(candidate),
+                    None => self.association.receive(packet, from, socket.address, at),
+                }
+            });
+            let is_busy = self.association.is_open && (has_media || self.association.sends_media());
+            if is_busy && is_stamped && (1..FULL_ROUND).contains(&count) {
+                self.gathers_until.get_or_insert(now + GATHERING);
+                socket.set_parked(true).map_err(failed)?;
+            } else if is_due || count >= FULL_ROUND {
+                socket.set_parked(false).map_err(failed)?;
+            }
+        }
+        for _ in 0..self.inbox.len() {
+            let Ok((alias, packet)) = self.inbox.try_recv() else { break };
+            self.take_tunnelled(&packet, alias);
+        }
+        Ok(())
+    }
+
+    /// Returns the socket to which the tunnels appear to lead.
+    fn tunnelled(&self) -> Option<SocketAddr> {
+        self.sockets.iter().map(|socket| socket.address).find(SocketAddr::is_ipv4)
+    }
+
+    fn take_tunnelled(&mut self, packet: &[u8], alias: SocketAddr) {
+        if let Some(socket) = self.tunnelled() {
+            self.association.receive(packet, alias, socket, Instant::now());
+        }
+    }
+
+    fn report(&mut self, acknowledged: usize, now: Instant) {
+        let left = self.connection.shared.buffered.fetch_sub(acknowledged, Ordering::AcqRel)
+            - acknowledged;
+        self.unreported += acknowledged;
+        let is_due =
+            left == 0 || self.unreported >= REPORTED.0 || now >= self.reported_at + REPORTED.1;
+        if self.unreported > 0 && is_due {
+            (self.unreported, self.reported_at) = (0, now);
+            let events = &mut self.association.events;
+            if !events.contains(&LinkEvent::Acknowledged) {
+                events.push_back(LinkEvent::Acknowledged);
+            }
+        }
+    }
+
+    /// Passes on as many events as the owner has room for.
+    fn emit(&mut self) -> Result<(), CloseReason> {
+        while let Some(event) = self.association.events.pop_front() {
+            match self.connection.events.try_send((self.connection.id, event)) {
+                Ok(()) => {}
+                Err(TrySendError::Full((_, event))) => {
+                    self.association.events.push_front(event);
+                    break;
+                }
+                Err(TrySendError::Closed(_)) => return Err(CloseReason::Local),
+            }
+        }
+        Ok(())
+    }
+
+    /// Passes the handle's messages to SCTP. A ping goes first, because it measures the queue before a frame.
+    fn take_messages(&mut self, now: Instant) -> Result<(), CloseReason> {
+        let mut queues = lock(&self.connection.shared.queues);
+        while self.association.is_open
+            && let Some(ping) = queues.pings.pop_front()
+        {
+            self.association.send_ping(ping, now)?;
+        }
+        while self.association.takes_frame()
+            && let Some(frame) = queues.frames.pop_front()
+        {
+            self.association.send_frame(frame, now)?;
+        }
+        Ok(())
+    }
+
+    async fn transmit(&mut self, now: Instant) -> Result<(), CloseReason> {
+        let mut runs = Vec::new();
+        while let Some((packet, from, to)) = self.gatherer.poll_packet(now) {
+            self.route(&packet, from, to, &mut runs);
+        }
+        while let Some(packet) = self.association.poll_packet() {
+            let path = packet.transport;
+            self.route(&packet.message, path.local_addr, path.peer_addr, &mut runs);
+        }
+        for run in runs {
+            if let Some(socket) = self.sockets.iter_mut().find(|socket| socket.address == run.from)
+            {
+                socket.send(&run).await.map_err(failed)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends a packet through its tunnel, or adds it to the runs.
+    fn route(&self, packet: &[u8], from: SocketAddr, to: SocketAddr, runs: &mut Vec<Run>) {
+        if tunnels::is_alias(to) {
+            if self.tunnelled() == Some(from) {
+                self.tunnels.send(packet, to);
+            }
+        } else if let Some(socket) = self.sockets.iter().find(|socket| socket.address == from)
+            && !runs.last_mut().is_some_and(|run| socket.extend(run, packet, to))
+        {
+            runs.push(socket.begin(packet, to));
+        }
+    }
 }

@@ -1,17 +1,19 @@
 //! The handle of a link: checks its arguments, queues messages, and returns.
 
+use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 
 use bytes::{Bytes, BytesMut};
 use rtc::ice::candidate::unmarshal_candidate;
 use rtc::ice::tcp_type::TcpType;
-use tokio::sync::mpsc;
-use webrtc::peer_connection::RTCIceCandidateInit;
+use rtc::peer_connection::transport::RTCIceCandidateInit;
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
 
-use super::connection::Connection;
 use super::{LinkId, MAX_MESSAGE_BYTES, MAX_SDP_BYTES, Signal};
+use crate::lock;
 
 /// How many frames may wait, and how many bytes. The engine's own limits keep both far lower.
 pub(super) const MAX_QUEUED: (usize, usize) = (2_048, 16 << 20);
@@ -40,45 +42,60 @@ pub(super) enum Candidate {
     Tcp(SocketAddr),
 }
 
-/// The receiving ends of a handle's queues.
+/// What a handle and its connection's task have in common.
+#[derive(Debug)]
+pub(super) struct Shared {
+    pub(super) queues: Mutex<Queues>,
+    /// Wakes the task when something was queued.
+    pub(super) changed: Notify,
+    /// The bytes of the frames that wait here or in SCTP.
+    pub(super) buffered: AtomicUsize,
+    pub(super) closing: CancellationToken,
+}
+
+#[derive(Debug, Default)]
 pub(super) struct Queues {
-    pub(super) frames: mpsc::Receiver<BytesMut>,
-    pub(super) pings: mpsc::Receiver<BytesMut>,
-    pub(super) answer: mpsc::Receiver<String>,
-    pub(super) candidates: mpsc::Receiver<Candidate>,
+    pub(super) frames: VecDeque<BytesMut>,
+    pub(super) pings: VecDeque<BytesMut>,
+    pub(super) answer: Option<String>,
+    pub(super) candidates: Vec<Candidate>,
+}
+
+impl Shared {
+    pub(super) fn new(closing: CancellationToken) -> Self {
+        let (queues, changed, buffered) = Default::default();
+        Self { queues, changed, buffered, closing }
+    }
+
+    fn queue<T>(&self, change: impl FnOnce(&mut Queues) -> T) -> T {
+        let result = change(&mut lock(&self.queues));
+        self.changed.notify_one();
+        result
+    }
 }
 
 /// One link. Dropping it closes it; messages that were sent before get a moment to be transmitted.
 #[derive(Debug)]
 pub struct Link {
-    pub(super) connection: Arc<Connection>,
-    frames: mpsc::Sender<BytesMut>,
-    pings: mpsc::Sender<BytesMut>,
-    /// Present while an answer is expected.
-    answer: Option<mpsc::Sender<String>>,
-    candidates: mpsc::Sender<Candidate>,
+    id: LinkId,
+    pub(super) shared: Arc<Shared>,
+    expects_answer: bool,
     candidate_count: usize,
+    alter: fn(&mut [u8]),
 }
 
 impl Link {
-    pub(super) fn new(connection: Arc<Connection>) -> (Self, Queues) {
-        let (frames, pings) = (mpsc::channel(MAX_QUEUED.0), mpsc::channel(QUEUED_PINGS));
-        let (answer, candidates) = (mpsc::channel(1), mpsc::channel(MAX_CANDIDATES));
-        let link = Self {
-            frames: frames.0,
-            pings: pings.0,
-            answer: connection.offer.is_none().then_some(answer.0),
-            candidates: candidates.0,
-            candidate_count: 0,
-            connection,
-        };
-        let queues =
-            Queues { frames: frames.1, pings: pings.1, answer: answer.1, candidates: candidates.1 };
-        (link, queues)
+    pub(super) fn new(
+        id: LinkId,
+        shared: Arc<Shared>,
+        expects_answer: bool,
+        alter: fn(&mut [u8]),
+    ) -> Self {
+        Self { id, shared, expects_answer, candidate_count: 0, alter }
     }
 
     pub(crate) fn id(&self) -> LinkId {
-        self.connection.id
+        self.id
     }
 
     /// Handles a signal from the other peer. Candidates may come before the answer.
@@ -86,17 +103,18 @@ impl Link {
     /// # Errors
     /// The signal is refused, which does not end the link.
     pub fn signal(&mut self, signal: Signal) -> Result<(), SignalError> {
-        // The queues have room for all that is accepted, so sending fails only if the link has closed.
         match signal {
-            Signal::AnswerSdp(sdp) if sdp.len() <= MAX_SDP_BYTES => {
-                drop(self.answer.take().ok_or(SignalError::Unexpected)?.try_send(sdp));
+            Signal::AnswerSdp(sdp) if sdp.len() <= MAX_SDP_BYTES && self.expects_answer => {
+                self.expects_answer = false;
+                self.shared.queue(|queues| queues.answer = Some(sdp));
             }
             Signal::Candidate(json) if json.is_empty() => {}
             Signal::Candidate(json)
                 if json.len() <= MAX_CANDIDATE_BYTES && self.candidate_count < MAX_CANDIDATES =>
             {
                 self.candidate_count += 1;
-                drop(parse_candidate(&json)?.map(|it| self.candidates.try_send(it)));
+                let candidate = parse_candidate(&json)?;
+                self.shared.queue(|queues| queues.candidates.extend(candidate));
             }
             Signal::AnswerSdp(_)
             | Signal::Candidate(_)
@@ -113,30 +131,36 @@ impl Link {
     pub(crate) fn send(&self, pieces: &[&[u8]]) -> bool {
         let mut message = BytesMut::from(Bytes::from(pieces.concat()));
         let room = MAX_QUEUED.1.saturating_sub(self.buffered()).min(MAX_MESSAGE_BYTES);
-        if message.len() > room || self.frames.capacity() == 0 {
-            return false;
-        }
-        (self.connection.config.alter)(&mut message);
-        self.connection.state.buffered.fetch_add(message.len(), Ordering::AcqRel);
+        (self.alter)(&mut message);
         // If the link has closed, its last event says why.
-        drop(self.frames.try_send(message));
-        true
+        self.shared.queue(|queues| {
+            let fits = message.len() <= room && queues.frames.len() < MAX_QUEUED.0;
+            if fits {
+                self.shared.buffered.fetch_add(message.len(), Ordering::AcqRel);
+                queues.frames.push_back(message);
+            }
+            fits
+        })
     }
 
     /// Sends a message on the lossy channel, or drops it.
     pub(crate) fn ping(&self, message: &[u8]) {
-        drop(self.pings.try_send(message.into()));
+        self.shared.queue(|queues| {
+            if queues.pings.len() < QUEUED_PINGS {
+                queues.pings.push_back(message.into());
+            }
+        });
     }
 
     /// Returns how many bytes were queued and are not yet acknowledged.
     pub(crate) fn buffered(&self) -> usize {
-        self.connection.state.buffered.load(Ordering::Acquire)
+        self.shared.buffered.load(Ordering::Acquire)
     }
 }
 
 impl Drop for Link {
     fn drop(&mut self) {
-        self.connection.closing.cancel();
+        self.shared.closing.cancel();
     }
 }
 

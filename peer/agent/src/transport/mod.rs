@@ -1,4 +1,4 @@
-//! Links between two peers over WebRTC data channels, with the `webrtc` crate. Each link has a reliable,
+//! Links between two peers over WebRTC data channels, with `rtc`, the sans-IO core of the `webrtc` crate. Each link has a reliable,
 //! ordered channel for frames and a lossy one for pings.
 //!
 //! A [`Transport`] creates links, and a [`Link`] carries frames. Their calls return at once. Whatever
@@ -20,15 +20,15 @@
 //! whether a silent link is dead: heartbeats belong to the engine.
 
 mod addresses;
+mod association;
 mod clock;
 mod connection;
-mod handler;
+mod gatherer;
 mod heap;
 mod link;
-mod runtime;
-mod sender;
 mod settings;
 mod shared_port;
+mod sockets;
 #[cfg(test)]
 mod tests;
 mod tunnels;
@@ -45,8 +45,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use self::connection::Connection;
+use self::link::Shared;
 pub use self::link::{Link, SignalError};
-use self::runtime::LinkRuntime;
 pub(crate) use self::shared_port::{PublicAddresses, SharedPort};
 
 /// The largest message that a link carries, in bytes: a whole chunk (61,440 bytes), its frame
@@ -99,8 +99,8 @@ pub enum LinkEvent {
     Open,
     /// A complete message from the reliable, ordered channel.
     Frame(Bytes),
-    /// A message from the lossy, unordered channel.
-    Ping(Bytes),
+    /// A message from the lossy, unordered channel, and how long ago it reached this machine.
+    Ping(Bytes, Duration),
     /// The other side has acknowledged bytes. One event may stand for several acknowledgements.
     Acknowledged,
     /// The link and its sockets are closed. No more events follow.
@@ -156,18 +156,10 @@ impl Transport {
         offer: Option<String>,
         events: mpsc::Sender<TransportEvent>,
     ) -> Link {
-        let connection = Arc::new(Connection {
-            id,
-            offer,
-            config: self.config.clone(),
-            port: Arc::clone(&self.port),
-            runtime: Arc::new(LinkRuntime::new(self.tasks.clone())),
-            closing: self.closing.child_token(),
-            state: Default::default(),
-            events,
-        });
-        let (link, queues) = Link::new(Arc::clone(&connection));
-        self.tasks.spawn(connection.run(queues));
+        let shared = Arc::new(Shared::new(self.closing.child_token()));
+        let link = Link::new(id, Arc::clone(&shared), offer.is_none(), self.config.alter);
+        let (config, port) = (self.config.clone(), Arc::clone(&self.port));
+        self.tasks.spawn(Connection { id, offer, config, port, shared, events }.run());
         link
     }
 

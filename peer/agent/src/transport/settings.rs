@@ -1,33 +1,29 @@
 //! The settings of a peer connection.
 
 use std::net::{Ipv4Addr, UdpSocket};
-use std::sync::{Arc, LazyLock};
-use std::time::Duration;
+use std::sync::LazyLock;
+use std::time::{Duration, Instant};
 
+use rtc::data_channel::RTCDataChannelInit;
 use rtc::ice::mdns::MulticastDnsMode;
+use rtc::peer_connection::configuration::setting_engine::{SettingEngine, SettingEngineBuilder};
 use rtc::peer_connection::transport::RTCDtlsRole;
-use webrtc::data_channel::RTCDataChannelInit;
-use webrtc::error::Result;
-use webrtc::peer_connection::{
-    PeerConnection, PeerConnectionBuilder, PeerConnectionEventHandler, RTCConfigurationBuilder,
-    RTCIceServer, SettingEngine, SettingEngineBuilder,
-};
-use webrtc::runtime::Runtime;
+use rtc::peer_connection::{RTCPeerConnection, RTCPeerConnectionBuilder};
+use rtc::shared::error::Result;
 
-use super::{TransportConfig, addresses, runtime};
+use super::{TransportConfig, sockets};
 
 /// How often ICE repeats unanswered connectivity checks and considers nominating a pair. RFC 8445,
 /// section 14.2, allows one check in 50 ms, but the crate checks all pairs at once, and a link
-/// behind NATs has at least four. `runtime` makes the later checks rarer.
+/// behind NATs has at least four. `connection` makes the later checks rarer.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long a connected path may be silent. After 5 s the crate considers it disconnected, and
-/// after 5 s more failed. The engine's own heartbeats are faster. This timeout only frees links
-/// that nobody monitors.
-const ICE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a connected path may be silent before the crate considers it disconnected, and then failed. The
+/// engine's pings find the failure of a link that is in use sooner.
+const ICE_TIMEOUTS: (Duration, Duration) = (Duration::from_secs(15), Duration::from_secs(5));
 
-/// How often ICE sends consent checks on a connected path.
-const ICE_KEEPALIVE: Duration = Duration::from_secs(2);
+/// How often ICE sends consent checks on a connected path, as RFC 7675 recommends.
+const ICE_KEEPALIVE: Duration = Duration::from_secs(5);
 
 /// The smallest receive window that has room for the largest message, and the preferred one, in bytes.
 const WINDOWS: (u32, u32) = (96 * 1024, 256 * 1024);
@@ -36,7 +32,9 @@ const WINDOWS: (u32, u32) = (96 * 1024, 256 * 1024);
 /// in one burst. The kernel counts about 2.3 KiB for each packet, which carries about half of that.
 static RECEIVE_WINDOW: LazyLock<u32> = LazyLock::new(|| {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0));
-    let granted = socket.and_then(|it| runtime::enlarge_buffers(&it)).unwrap_or(usize::MAX);
+    let granted = socket
+        .and_then(|socket| sockets::prepare(&socket))
+        .map_or(usize::MAX, |(_, granted)| granted);
     let window = u32::try_from(granted / 5 * 2).unwrap_or(u32::MAX).clamp(WINDOWS.0, WINDOWS.1);
     if window < WINDOWS.1 {
         tracing::info!(granted, window, "small socket buffers (net.core.rmem_max) limit links");
@@ -45,29 +43,8 @@ static RECEIVE_WINDOW: LazyLock<u32> = LazyLock::new(|| {
 });
 
 /// Creates a peer connection that has no session description yet.
-pub(super) async fn build(
-    config: &TransportConfig,
-    runtime: Arc<dyn Runtime>,
-    handler: Arc<dyn PeerConnectionEventHandler>,
-) -> Result<Arc<dyn PeerConnection>> {
-    let mut configuration = RTCConfigurationBuilder::new();
-    if !config.stun.is_empty() {
-        configuration = configuration.with_ice_servers(vec![RTCIceServer {
-            urls: config.stun.clone(),
-            ..RTCIceServer::default()
-        }]);
-    }
-    let connection = Box::pin(
-        PeerConnectionBuilder::new()
-            .with_configuration(configuration.build())
-            .with_setting_engine(engine(config))
-            .with_runtime(runtime)
-            .with_handler(handler)
-            .with_udp_addrs(addresses::to_bind(&config.bind))
-            .build(),
-    )
-    .await?;
-    Ok(Arc::new(connection))
+pub(super) fn build(config: &TransportConfig, now: Instant) -> Result<RTCPeerConnection> {
+    RTCPeerConnectionBuilder::new().with_setting_engine(engine(config)).build(now)
 }
 
 fn engine(config: &TransportConfig) -> SettingEngine {
@@ -80,11 +57,11 @@ fn engine(config: &TransportConfig) -> SettingEngine {
             Some(CHECK_INTERVAL),
             Some(u16::try_from(checks).unwrap_or(u16::MAX)),
         )
-        .with_ice_timeouts(Some(ICE_TIMEOUT), Some(ICE_TIMEOUT), Some(ICE_KEEPALIVE))
+        .with_ice_timeouts(Some(ICE_TIMEOUTS.0), Some(ICE_TIMEOUTS.1), Some(ICE_KEEPALIVE))
         // The accepting side selects a candidate pair before the offering side knows of it. As a
         // DTLS client it would send its first flight too early: the flight would be dropped and
         // repeated only after a second. So it is the DTLS server, which waits. This also makes the
-        // offering side start SCTP, which `connection` relies on.
+        // offering side start SCTP, which `association` relies on.
         .with_answering_dtls_role(RTCDtlsRole::Server)
         .with_srflx_acceptance_min_wait(Some(Duration::ZERO))
         .with_prflx_acceptance_min_wait(Some(Duration::ZERO))

@@ -10,15 +10,15 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use futures::{FutureExt as _, StreamExt as _};
+use rtc::peer_connection::transport::RTCIceCandidateInit;
 use rtc_stun::attributes::ATTR_USERNAME;
 use rtc_stun::message::Message;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::TcpListenerStream;
-use webrtc::peer_connection::RTCIceCandidateInit;
 
-use super::runtime::SOCKET_BUFFER;
+use super::sockets::SOCKET_BUFFER;
 use super::tunnels::{self, Entrance, Exit, MAX_PACKET, Tunnels};
 use crate::lock;
 
@@ -56,7 +56,7 @@ impl SharedPort {
 
     /// Passes packets to the links. Never returns.
     pub(crate) async fn serve(&self, udp: UdpSocket, tcp: TcpListener) {
-        // The crate's way to do this also makes the kernel join packets, which `serve_udp` would cut off.
+        // `sockets::prepare` would also make the kernel join packets, which `serve_udp` would cut off.
         let socket = socket2::SockRef::from(&udp);
         drop((
             socket.set_recv_buffer_size(SOCKET_BUFFER),

@@ -182,7 +182,7 @@ async fn carries_frames_and_pings_both_ways() {
     for (from, to) in [(&mut child, &mut parent)] {
         from.link.ping(b"12345678");
         loop {
-            if let LinkEvent::Ping(bytes) = to.next().await {
+            if let LinkEvent::Ping(bytes, _) = to.next().await {
                 assert_eq!(bytes, Bytes::from_static(b"12345678"));
                 break;
             }
@@ -326,7 +326,7 @@ async fn a_close_delivers_what_was_sent_before_and_is_heard() {
     let (a, b) = (transport(), transport());
     let (mut child, mut parent) = connect(&a, &b).await;
     assert!(parent.link.send(&[b"bye", b""]));
-    parent.link.connection.closing.cancel();
+    parent.link.shared.closing.cancel();
     assert_eq!(child.frame().await, Bytes::from_static(b"bye"));
     assert_eq!(child.closed().await, CloseReason::Remote);
     assert_eq!(parent.closed().await, CloseReason::Local);
@@ -344,7 +344,7 @@ async fn closed_links_leave_no_task_and_no_socket() {
     for _ in 0..5 {
         let (mut child, mut parent) = connect(&a, &b).await;
         assert!(udp_sockets().len() >= sockets_before.len() + 2);
-        child.link.connection.closing.cancel();
+        child.link.shared.closing.cancel();
         assert_eq!(child.closed().await, CloseReason::Local);
         assert_eq!(parent.closed().await, CloseReason::Remote);
     }
@@ -482,7 +482,7 @@ async fn mangled_offers_end_in_an_answer_or_a_close() {
         let mut end =
             End { link: a.open(LinkId(PeerId(0), 5), Some(offer.clone()), sender), events };
         match end.next().await {
-            LinkEvent::Signal(Signal::AnswerSdp(_)) => end.link.connection.closing.cancel(),
+            LinkEvent::Signal(Signal::AnswerSdp(_)) => end.link.shared.closing.cancel(),
             LinkEvent::Closed(CloseReason::BadSignal(_)) => continue,
             other => panic!("{other:?} after {offer:?}"),
         }
@@ -524,7 +524,7 @@ async fn a_stun_server_that_the_node_names_gives_a_reflexive_candidate() {
             break;
         }
     }
-    end.link.connection.closing.cancel();
+    end.link.shared.closing.cancel();
     end.closed().await;
     transport.shutdown().await;
 }

@@ -108,6 +108,12 @@ impl RelayEngine {
         let now = self.now;
         self.line.separated.retain(|_, until| now < *until);
         let peers: Vec<PeerId> = self.links.keys().copied().collect();
+        let stripes = self.tracks.iter().flat_map(|track| &track.stripes);
+        let parents: Vec<PeerId> = stripes
+            .flat_map(|stripe| [stripe.parent(), stripe.assigned.parent])
+            .flatten()
+            .collect();
+        let lacks_parent = parents.iter().any(|parent| !self.is_alive(*parent));
         for peer in peers {
             let nonce = uplink::timed(self.random());
             let is_source = self.tracks.iter().any(|track| track.is_had_from(peer))
@@ -129,7 +135,12 @@ impl RelayEngine {
                     self.fail_link(peer, LinkState::Dead, "no Hello arrived in time");
                 }
                 Phase::Up => {
-                    link.liveness.set_source(is_source);
+                    let is_in_use = !link.greeted
+                        || parents.contains(&peer)
+                        || is_source && lacks_parent
+                        || link.pace.is_owing()
+                        || !link.downstream.subscriptions().is_empty();
+                    link.liveness.set_role(is_source, is_in_use, now);
                     if let Some(bytes) = link.liveness.take_ping(nonce, now) {
                         self.commands.push_back(Command::SendPing { peer, bytes });
                     }
@@ -313,7 +324,7 @@ impl RelayEngine {
     }
 
     pub(super) fn has_live_link(&self) -> bool {
-        self.links.keys().any(|peer| self.is_alive(*peer))
+        self.links.values().any(|link| link.is_ready() && link.liveness.is_heard(self.now))
     }
 
     /// Records a sign of life. If all links were silent, this peer's own line is back after an outage.
@@ -330,7 +341,7 @@ impl RelayEngine {
         }
     }
 
-    pub(super) fn on_ping(&mut self, peer: PeerId, bytes: &[u8]) {
+    pub(super) fn on_ping(&mut self, peer: PeerId, bytes: &[u8], waited: Duration) {
         let now = self.now;
         self.hear(peer);
         let Some(link) = up(&mut self.links, peer) else {
@@ -338,7 +349,8 @@ impl RelayEngine {
         };
         match Ping::decode(bytes) {
             Ok(Ping::Ping(nonce)) if link.control_allowance.try_take(1, now) => {
-                let bytes = Ping::Pong(self.uplink.answer(nonce, now)).encode();
+                let bytes =
+                    Ping::Pong(self.uplink.answer(nonce, now.saturating_sub(waited))).encode();
                 self.commands.push_back(Command::SendPing { peer, bytes });
             }
             Ok(Ping::Pong(nonce)) => {
@@ -349,6 +361,8 @@ impl RelayEngine {
                     self.uplink.on_link_pong(nonce, sent, &mut link.shortest, now);
                 }
                 self.uplink.on_pong(nonce, &mut link.shortest, now);
+                // An idle peer would otherwise wake up to repeat the ping.
+                self.ticks.is_dirty |= !self.ring.wants_any();
             }
             Ok(Ping::Ping(_)) => self.fail_link(peer, LinkState::Invalid, "too many pings"),
             Err(error) => self.fail_link(peer, LinkState::Invalid, &error.to_string()),

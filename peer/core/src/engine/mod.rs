@@ -56,7 +56,7 @@ use crate::uplink::Uplink;
 /// The interval between ticks while objects are being received.
 const BUSY_TICK: Duration = Duration::from_millis(50);
 /// The interval between ticks otherwise.
-const IDLE_TICK: Duration = Duration::from_millis(250);
+const IDLE_TICK: Duration = Duration::from_millis(500);
 /// An event triggers a tick if the last one was at least this long ago. While a stream flows, its
 /// events therefore replace most timers.
 const TICK_AGAIN: Duration = Duration::from_millis(40);
@@ -135,7 +135,8 @@ impl RelayEngine {
             Event::LinkFailed { peer, reason } => self.on_link_failed(peer, reason),
             Event::LinkDown { peer, reason } => self.on_link_down(peer, reason),
             Event::Frame { peer, bytes } => self.on_frame(peer, bytes),
-            Event::Ping { peer, bytes } => self.on_ping(peer, &bytes),
+            Event::Ping { peer, bytes } => self.on_ping(peer, &bytes, Duration::ZERO),
+            Event::GatheredPing { peer, bytes, waited } => self.on_ping(peer, &bytes, waited),
             Event::Buffered { peer, bytes } => self.on_buffered(peer, bytes),
             Event::Feed(event) => self.on_feed(event),
             Event::Fetch { id, update } => self.on_fetch(id, update),

@@ -23,6 +23,7 @@ impl RelayEngine {
             }
             if link.advertises {
                 object.offers.insert(*peer, Offer::Sought);
+                link.liveness.expect(self.now);
                 asked.push(*peer);
             } else if self.tracks[t].is_had_from(*peer) {
                 object.offers.insert(*peer, Offer::Presumed);

@@ -278,6 +278,7 @@ impl RelayEngine {
             let rtt = self.links[&peer].liveness.rtt().filter(|_| neighbours.len() > 1);
             let nonce = self.uplink.ping(rtt, self.now);
             let bytes = Ping::Ping(nonce).encode();
+            self.links.entry(peer).and_modify(|link| link.liveness.expect(self.now));
             self.commands.push_back(Command::SendPing { peer, bytes });
         }
     }

@@ -72,6 +72,8 @@ fn run(matcher: &mut Matcher, track: &mut Vec<Arc<Descriptor>>, step: &Value, n:
         }
         "lack_ranges" => matcher.lacks_ranges = true,
         "marked" => return matcher.is_marked().into(),
+        "vouch" => matcher.vouch(is("unmarked")),
+        "equal_segments" => return matcher.equal_segments().into(),
         "stays_out" => return matcher.stays_out().into(),
         "own_url" => return matcher.own_url(&request.url).into(),
         "match" => {

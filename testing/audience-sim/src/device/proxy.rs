@@ -61,6 +61,7 @@ impl Network {
                 peer,
                 Event::CdnClosed(assignment.mesh.cdn == relay::CdnAccess::Closed),
             );
+            self.tell_proxy(peer, Event::Unmarked(assignment.mesh.is_unmarked));
         } else if let relay::Event::PlayerWants { object, .. } = event
             && !self.node(peer).engine.knows(object)
         {

@@ -81,6 +81,14 @@ impl Draw {
             .collect()
     }
 
+    /// Runs the draw with Espalier. Returns how many whole segments the last viewer has read from the CDN.
+    #[must_use]
+    pub fn segments_read_by_last_viewer(&self) -> usize {
+        let is_whole = |sent: &&Sent| sent.length == self.bytes(sent.content).len() as u64;
+        let sent = self.run(true).sent;
+        sent.iter().filter(|sent| sent.to == self.visits.len() as u64).filter(is_whole).count()
+    }
+
     fn wrong_answer(&self, outcome: &Outcome) -> Option<String> {
         let is_cdns = |(time, status): &&(Range<Duration>, Option<u16>)| {
             self.outage.as_ref().is_some_and(|outage| {

@@ -121,3 +121,13 @@ fn a_regional_programme_at_the_start_is_no_watermark_for_long() {
 fn viewers_who_wake_up_are_no_worse_off() {
     [1530, 1906, 3973].map(Draw::new).iter().for_each(check);
 }
+
+#[test]
+fn a_newcomer_with_credentials_relies_on_the_audiences_proof() {
+    for token in [Token::Cookie, Token::Header, Token::Path, Token::Query, Token::Signed] {
+        let mut draw = Draw { token, ..watching() };
+        draw.visits.push(Visit { start_ms: 40_300, ..Visit::default() });
+        check(&draw);
+        assert!(draw.segments_read_by_last_viewer() <= 3, "{draw}");
+    }
+}

@@ -72,10 +72,14 @@ function closeUnwanted(e: RelayEngine, peer: string): void {
 
 export function tendLinks(e: RelayEngine): void {
   for (const [peer, until] of [...e.separated]) if (e.now >= until) e.separated.delete(peer);
+  const parents = e.tracks
+    .flatMap(({ stripes }) => stripes)
+    .flatMap(({ parent, assigned }) => [parent, assigned.parent]);
+  const lacksParent = parents.some((parent) => parent !== undefined && !isAlive(e, parent));
   for (const [peer, link] of inOrder(e.links)) {
     const nonce = timed(e.random());
     if (link.phase === "up") {
-      tendLink(e, peer, link, nonce);
+      tendLink(e, peer, link, nonce, parents.includes(peer), lacksParent);
     } else if (link.phase !== "opening" && e.now >= link.phase.until) {
       link.reset("opening", e.now);
       e.commands.push({ type: "connect", peer, side: link.side });
@@ -83,7 +87,14 @@ export function tendLinks(e: RelayEngine): void {
   }
 }
 
-function tendLink(e: RelayEngine, peer: string, link: Link, nonce: bigint): void {
+function tendLink(
+  e: RelayEngine,
+  peer: string,
+  link: Link,
+  nonce: bigint,
+  isParent: boolean,
+  lacksParent: boolean,
+): void {
   if (link.health(e.now) === "dead") {
     failLink(e, peer, "dead", "nothing was received for eight seconds");
   } else if (
@@ -94,8 +105,15 @@ function tendLink(e: RelayEngine, peer: string, link: Link, nonce: bigint): void
     // Nothing can be requested before the neighbour's Hello. If it was lost, the link is of no use.
     failLink(e, peer, "dead", "no Hello arrived in time");
   } else {
-    link.liveness.isSource =
+    const isSource =
       e.tracks.some((track) => track.isHadFrom(peer)) || e.mesh.suppliers.includes(peer);
+    const isInUse =
+      !link.greeted ||
+      isParent ||
+      (isSource && lacksParent) ||
+      link.pace.isOwing ||
+      link.downstream.subscriptions.length > 0;
+    link.liveness.setRole(isSource, isInUse, e.now);
     const bytes = link.liveness.takePing(nonce, e.now);
     if (bytes) e.commands.push({ type: "send_ping", peer, bytes });
   }
@@ -243,7 +261,7 @@ export function isOpening(e: RelayEngine, peer: string): boolean {
 }
 
 export const hasLiveLink = (e: RelayEngine): boolean =>
-  [...e.links.keys()].some((peer) => isAlive(e, peer));
+  [...e.links.values()].some((link) => link.isReady && e.now < link.liveness.heard + SILENT_AFTER);
 
 /** Records a sign of life. If all links were silent, this peer's own line is back after an outage. */
 export function hear(e: RelayEngine, link: Link): void {
@@ -269,6 +287,8 @@ export function onPing(e: RelayEngine, peer: string, bytes: Uint8Array): void {
       const sent = link.liveness.onPong(nonce, e.now);
       if (sent !== undefined) e.uplink.onLinkPong(nonce, sent, link.shortest, e.now);
       e.uplink.onPong(nonce, link.shortest, e.now);
+      // An idle peer would otherwise wake up to repeat the ping.
+      e.dirty ||= !e.ring.wantsAny;
     } else if (link.controlAllowance.tryTake(1, e.now))
       e.commands.push({
         type: "send_ping",

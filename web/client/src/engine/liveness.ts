@@ -1,12 +1,14 @@
 /**
  * Tracks whether a neighbour is alive. Any received byte proves it. After a silence, a
- * ping asks for an answer.
+ * ping asks for an answer. Silence counts only while something is expected, so idle links stay silent.
  */
 import { encodePing } from "./frame.js";
 
 export const PING_AFTER = 500;
 export const PING_AGAIN_AFTER = 250;
 export const RTT_INTERVAL = 5_000;
+/** How often a link that is not in use is pinged. */
+const IDLE_INTERVAL = 20_000;
 export const SILENT_AFTER = 1_000;
 export const DEAD_AFTER = 8_000;
 const LAN_ROUND_TRIP = 10;
@@ -18,6 +20,10 @@ export type Health = "alive" | "silent" | "dead";
 export class Liveness {
   /** Whether the neighbour is a source, or would be if another source failed. */
   isSource = true;
+  /** Whether the link is in use, so that its silence always counts. */
+  #isWatched = true;
+  /** From when on its silence counts. It is infinite while nothing is expected. */
+  #expectedSince: number;
   #pinged: { nonce: bigint; at: number } | undefined;
   /** When the first ping since the last answer was sent. */
   unansweredSince: number | undefined;
@@ -28,7 +34,7 @@ export class Liveness {
   readonly #opened: number;
 
   constructor(public heard: number) {
-    this.#opened = heard;
+    this.#opened = this.#expectedSince = heard;
   }
 
   /** Whether the neighbour is so near that it may share this peer's line. */
@@ -38,6 +44,22 @@ export class Liveness {
 
   onBytes(now: number): void {
     this.heard = Math.max(this.heard, now);
+    if (!this.#isWatched) this.#expectedSince = Infinity;
+  }
+
+  /** Records that this peer has asked something, so that the silence counts until the next byte. */
+  expect(now: number): void {
+    if (this.#expectedSince === Infinity) this.#expectedSince = now;
+  }
+
+  /** A link that comes into use is pinged at once. */
+  setRole(isSource: boolean, isWatched: boolean, now: number): void {
+    [this.isSource, this.#isWatched] = [isSource, isWatched];
+    if (isWatched) this.expect(Math.max(0, now - PING_AFTER));
+  }
+
+  get #silentSince(): number {
+    return Math.max(this.#expectedSince, this.heard);
   }
 
   /** Returns when the ping was sent, if it is the newest. The first half of the nonce may be a time. */
@@ -54,8 +76,9 @@ export class Liveness {
     if (!this.#pinged) return 0;
     const { at } = this.#pinged;
     const silence = this.isSource ? PING_AFTER : SILENT_AFTER;
-    const unheard = at >= this.heard ? at + PING_AGAIN_AFTER : this.heard + silence;
-    const interval = Math.min(Math.max(at - this.#opened, FIRST_INTERVAL), RTT_INTERVAL);
+    const unheard = at >= this.#silentSince ? at + PING_AGAIN_AFTER : this.#silentSince + silence;
+    const longest = this.#isWatched ? RTT_INTERVAL : IDLE_INTERVAL;
+    const interval = Math.min(Math.max(at - this.#opened, FIRST_INTERVAL), longest);
     return Math.min(unheard, at + interval);
   }
 
@@ -63,17 +86,18 @@ export class Liveness {
     if (now < this.#nextPing()) return undefined;
     this.#pinged = { nonce, at: now };
     this.unansweredSince ??= now;
+    this.expect(now);
     return encodePing({ type: "ping", nonce });
   }
 
   health(now: number): Health {
-    const silence = Math.max(0, now - this.heard);
+    const silence = now - this.#silentSince;
     if (silence >= DEAD_AFTER) return "dead";
     return silence >= SILENT_AFTER ? "silent" : "alive";
   }
 
   timeout(now: number): number {
-    const change = this.heard + (this.health(now) === "alive" ? SILENT_AFTER : DEAD_AFTER);
+    const change = this.#silentSince + (this.health(now) === "alive" ? SILENT_AFTER : DEAD_AFTER);
     return Math.min(this.#nextPing(), Math.max(change, now));
   }
 }

@@ -14,6 +14,7 @@ export function seek(e: RelayEngine, track: Track, { key, offers }: RingObject):
     if (track.shift && !e.mesh.suppliers.includes(peer)) continue;
     if (link.advertises) {
       offers.set(peer, "sought");
+      link.liveness.expect(e.now);
       send(e, peer, { type: "seek", object: key });
     } else if (track.isHadFrom(peer)) offers.set(peer, "presumed");
     link.pace.forgive();

@@ -26,6 +26,10 @@ export class Pace {
     this.#since = now;
   }
 
+  get isOwing(): boolean {
+    return this.#since !== undefined;
+  }
+
   /** Records whether the neighbour owes chunks. */
   setOwing(owes: boolean, now: number): void {
     const since = this.#since ?? now;

@@ -60,7 +60,7 @@ import {
 } from "./types.js";
 
 const BUSY_TICK = 50;
-const IDLE_TICK = 250;
+const IDLE_TICK = 500;
 /** Any event triggers the next tick if the last one is at least this long ago, in ms. */
 const TICK_AGAIN = 40;
 const MASK = BigInt("0xffffffffffffffff");

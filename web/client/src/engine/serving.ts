@@ -145,6 +145,7 @@ function probeUplink(e: RelayEngine): void {
   // Only a second neighbour can show that a late answer was the first one's fault.
   const rtt = neighbours.length > 1 ? e.links.get(peer)?.liveness.rtt : undefined;
   const nonce = e.uplink.ping(rtt, e.now);
+  e.links.get(peer)?.liveness.expect(e.now);
   e.commands.push({ type: "send_ping", peer, bytes: encodePing({ type: "ping", nonce }) });
 }
 

@@ -41,6 +41,7 @@ export interface Context {
     Espalier,
     | "counters"
     | "descriptors"
+    | "isUnmarked"
     | "isUnreadable"
     | "loaded"
     | "memoryBytes"

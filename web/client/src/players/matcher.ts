@@ -26,6 +26,8 @@ import { byAnalogy, type Difference, type Urls } from "./urls.js";
 
 /** How many equal segments a viewer with credentials needs. A/B watermarks agree in every second one. */
 const PROOFS = 6;
+/** So many are enough for a viewer that samples each segment, once the audience has shown that there is no mark. */
+const VOUCHED_PROOFS = 2;
 /** Each strike of a doubt asks for as many more, up to so many strikes. */
 const MAX_STRIKES = 4;
 /**
@@ -98,6 +100,9 @@ export class Matcher {
   #pair: Pair | undefined;
   #proofs = 0;
   #wasProven = false;
+  /** Whether the audience has shown that the stream is unmarked, and whether the viewer relies on that. */
+  #isUnmarked = false;
+  #isVouched = false;
   #evidence: Evidence[] = [];
   /** The responses that came before the latest proof. */
   #outdated: readonly Evidence[] = [];
@@ -121,6 +126,21 @@ export class Matcher {
   /** Whether the viewer gets the signed bytes, but cannot share them for want of samples. */
   get cannotSample(): boolean {
     return this.lacksRanges && !!this.#pair?.fields.size;
+  }
+
+  /** How many segments in a row were equal although the CDN knows who the viewer is. */
+  get equalSegments(): number {
+    const pair = this.#pair;
+    return pair && isPersonal(pair, pair.request) && !this.#doubt ? this.#proofs : 0;
+  }
+
+  /**
+   * Sets what the audience has shown. A viewer that already relies on it goes on sampling. Otherwise one ad
+   * would send a whole audience back to the CDN.
+   */
+  vouch(isUnmarked: boolean): void {
+    this.#isUnmarked = isUnmarked;
+    this.#isVouched ||= isUnmarked && this.equalSegments >= VOUCHED_PROOFS;
   }
 
   /** Learns from each request, also from one that the tree has no use for, whether a doubt is outdated. */
@@ -292,10 +312,12 @@ export class Matcher {
 
   #isProven(request: Requested, object: Descriptor): boolean {
     const pair = this.#pairFor(request, object);
-    const hasOwnUrls = [...(pair?.fields.keys() ?? [])].some((field) => field !== "host");
+    if (!pair) return false;
+    const isSampled = !(this.lacksRanges || pair.isRedirected || isInParts(object.key.track));
     return (
-      pair !== undefined &&
-      (this.#proofs >= this.#neededProofs || !(hasOwnUrls || request.hasCredentials))
+      this.#proofs >= this.#neededProofs ||
+      (this.#isVouched && isSampled) ||
+      !isPersonal(pair, request)
     );
   }
 
@@ -315,6 +337,7 @@ export class Matcher {
     this.#wasProven ||= isProven;
     if (isProven || !(fields.size || request.hasCredentials)) this.#doubt = undefined;
     this.#pair = { request, object, fields, isRedirected };
+    this.vouch(this.#isUnmarked);
   }
 
   /** Handles a response that equals no object. Returns whether its object is signed. */
@@ -327,6 +350,7 @@ export class Matcher {
     const differences = this.urls.differences(request.url, object.uri);
     const isKnown = request.hasCredentials || differences.some(({ field }) => field !== "host");
     const isSuspect = isKnown && !this.#wasProven;
+    this.#isVouched = false;
     if (this.#outdated.includes(evidence)) {
       // Equal bytes have followed, so this only asks for more of them.
       if (isSuspect) this.#doubt ??= { request, strikes: 1, pause: PAUSE.first, age: Infinity };
@@ -350,6 +374,10 @@ function current(track: readonly Descriptor[]): Descriptor[] {
   const epoch = lastOf(track)?.key.epoch;
   return track.slice(-SEARCHED).filter(({ key }) => key.kind !== "init" && key.epoch === epoch);
 }
+
+/** Whether the CDN can tell from a request who the viewer is. */
+const isPersonal = ({ fields }: Pair, { hasCredentials }: Requested): boolean =>
+  !!hasCredentials || [...fields.keys()].some((field) => field !== "host");
 
 const isQuery = (field: string): boolean => field.startsWith("?");
 

@@ -115,6 +115,11 @@ export class ProxyEngine {
     return [...this.#matchers.values()].some((matcher) => matcher[finding]);
   }
 
+  /** What the viewer adds to the audience's proof that the stream is unmarked. */
+  get equalSegments(): number {
+    return this.#matchers.get("variant")?.equalSegments ?? 0;
+  }
+
   /** Returns the URL at which the player would request a signed object. */
   ownUrl(url: string): string {
     const proven = [...this.#matchers.values()].map((matcher) => matcher.ownUrl(url));
@@ -259,6 +264,7 @@ export class ProxyEngine {
 
   /** Compares the player's own downloads with what is signed by now. */
   #weigh(): void {
+    this.#matchers.get("variant")?.vouch(this.#context.viewer.isUnmarked);
     for (const track of this.reception.demand.tracks) {
       const objects = this.tracks.objects(track);
       const proven = this.#matcher(track).weigh(objects);

@@ -175,7 +175,7 @@ export class Supply {
     const { proxy } = this;
     this.#isDue = false;
     for (const command of proxy.tend(performance.now())) this.#execute(command as Command<Open>);
-    this.viewer.setFindings(proxy.has("isMarked"), proxy.has("cannotSample"));
+    this.viewer.setFindings(proxy.has("isMarked"), proxy.has("cannotSample"), proxy.equalSegments);
     clearTimeout(this.#timer);
     if (proxy.timeout < Infinity)
       this.#timer = setTimeout(this.#tend, Math.ceil(proxy.timeout - performance.now()));

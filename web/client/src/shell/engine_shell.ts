@@ -39,6 +39,8 @@ export class EngineShell {
   /** Vue wraps only plain objects in proxies, through which private members cannot be read. */
   readonly [Symbol.toStringTag] = "EngineShell";
   readonly media: Media;
+  /** Whether the audience has shown that the CDN sends everybody the same video. */
+  isUnmarked = false;
   readonly #engine: RelayEngine;
   readonly #session: Session;
   readonly #links: Links;
@@ -81,8 +83,12 @@ export class EngineShell {
       readonly forGood: (reason: string) => void;
       readonly forNow: (reason: string) => void;
       readonly plain: () => number;
-      /** Returns why the viewer cannot share. */
-      readonly findings: () => { markedPerViewer: boolean; cannotSample: boolean };
+      /** Returns what the viewer has found out about its CDN. */
+      readonly findings: () => {
+        markedPerViewer: boolean;
+        cannotSample: boolean;
+        equalSegments: number;
+      };
     },
   ) {
     // Pages on iOS do not serve others, because it has not been measured what they can serve.
@@ -321,7 +327,10 @@ export class EngineShell {
       this.handle(welcomeEvent(kind.value, this.#signatures.verify));
       if (kind.value.originUri) this.options.onOrigin?.(kind.value.originUri);
       this.options.onAddressParts?.(kind.value.viewerAddressParts);
+      // The node answers the first report with the suppliers, and with what the audience has proved.
+      this.report();
     } else if (kind.case === "assignment") {
+      this.isUnmarked = kind.value.mesh?.isUnmarked ?? false;
       const event = assignmentEvent(kind.value, this.#uploadBps);
       if (event) this.handle(event);
     } else if (kind.case === "signal") {

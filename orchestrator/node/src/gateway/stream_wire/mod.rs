@@ -129,6 +129,7 @@ mod tests {
             cdn_ignores_ranges: true,
             marked_per_viewer: true,
             cannot_sample: true,
+            equal_segments: 5,
             pulls: true,
             cdn_bps: 19,
             bytes_pulled: 20,

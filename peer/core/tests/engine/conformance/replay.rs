@@ -392,6 +392,7 @@ fn mesh(value: &Value) -> Mesh {
         suppliers: ids("suppliers"),
         takers: ids("takers"),
         serves_all: value["serves_all"] == true,
+        is_unmarked: false,
         cdn,
     }
 }
