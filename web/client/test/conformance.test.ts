@@ -15,7 +15,7 @@ import {
 } from "../src/engine/types.js";
 import { verify } from "../src/media/noble.js";
 import { chunkSize, keyText, type ObjectKey, type ObjectKind } from "../src/media/object.js";
-import { trustedKeys } from "../src/media/statement.js";
+import { hashOf, trustedKeys } from "../src/media/statement.js";
 
 const suite = JSON.parse(
   readFileSync(new URL("../../../proto/conformance/relay.json", import.meta.url), "utf8"),
@@ -224,3 +224,36 @@ test.each(suite.cases.map((one: any) => [one.name, one]))("%s", (_, one: any) =>
   }
   if (one.figures) expect(figures(engine, one.steps.at(-1).at)).toEqual(one.figures);
 });
+
+test.each(suite.cases.map((one: any) => [one.name, one]))(
+  "with hashes from the shell: %s",
+  (_, one: any) => {
+    const [aside, atOnce] = [true, false].map((hashesAside) => {
+      const config = browserConfig(one.peer, "demo", false);
+      const ringBytes = one.ring_bytes ?? config.ringBytes;
+      const engine = new RelayEngine({
+        ...config,
+        ringBytes,
+        uploadIsLimited: !one.unlimited,
+        hashesAside,
+      });
+      const chunks: string[] = [];
+      for (const step of one.steps) {
+        for (let times = step.times ?? 1; times > 0; times--)
+          engine.handle(eventOf(step.event), step.at);
+        for (let command = engine.commands.shift(); command; command = engine.commands.shift()) {
+          if (command.type === "hash")
+            engine.handle(
+              { type: "hashed", bytes: command.bytes, hash: hashOf(command.bytes) },
+              step.at,
+            );
+          if (command.type === "publish" && command.publication.type === "chunk")
+            chunks.push(shown(command));
+        }
+      }
+      const { corruptChunks, originMismatches } = engine.counters;
+      return { chunks, corruptChunks, originMismatches, waiting: engine.hashing.waiting.size };
+    });
+    expect(aside).toEqual(atOnce);
+  },
+);

@@ -45,8 +45,8 @@ const BACKOFF_MS: [u64; 5] = [0, 0, 100, 200, 500];
 const GATHERING: Duration = Duration::from_millis(4);
 /// A round with so many packets is cheap enough, and a wait would slow a fast link down.
 const FULL_ROUND: usize = 16;
-/// How often a quiet link looks at ICE's timers.
-const QUIET_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a quiet link looks at ICE's timers. All such links then check their consent at the same moment.
+const QUIET_INTERVAL: Duration = Duration::from_secs(5);
 /// Acknowledgements are reported once they cover so many bytes or all, or after this time.
 const REPORTED: (usize, Duration) = (32 * 1024, Duration::from_millis(20));
 

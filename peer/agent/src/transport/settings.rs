@@ -22,8 +22,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// engine's pings find the failure of a link that is in use sooner.
 const ICE_TIMEOUTS: (Duration, Duration) = (Duration::from_secs(15), Duration::from_secs(5));
 
-/// How often ICE sends consent checks on a connected path, as RFC 7675 recommends.
-const ICE_KEEPALIVE: Duration = Duration::from_secs(5);
+/// The shortest time between consent checks on a connected path. A quiet link sends one every five seconds, as
+/// RFC 7675 recommends.
+const ICE_KEEPALIVE: Duration = Duration::from_millis(4_900);
 
 /// The smallest receive window that has room for the largest message, and the preferred one, in bytes.
 const WINDOWS: (u32, u32) = (96 * 1024, 256 * 1024);

@@ -6,6 +6,7 @@ import { compareKeys, type ByteRange, type ObjectKey } from "../media/object.js"
 import { chunkFault, resourceRange } from "../media/statement.js";
 import { Body } from "./cdn.js";
 import type { ChunkRun } from "./frame.js";
+import { whenHashed } from "./hashing.js";
 import { hasLiveLink } from "./links.js";
 import { SILENT_AFTER } from "./liveness.js";
 import { comesInParts } from "./parts.js";
@@ -143,7 +144,12 @@ function onBody(e: RelayEngine, id: number, bytes: Uint8Array): void {
   }
 }
 
-function takeChunks(e: RelayEngine, id: number, chunks: readonly IndexedChunk[]): void {
+function takeChunks(
+  e: RelayEngine,
+  id: number,
+  chunks: readonly IndexedChunk[],
+  isAtEnd = false,
+): void {
   for (const [index, bytes] of chunks) {
     // Look the request up for each chunk. A chunk can end its own request, by completing the object
     // or by failing the hash check.
@@ -152,7 +158,12 @@ function takeChunks(e: RelayEngine, id: number, chunks: readonly IndexedChunk[])
     if (!track) return;
     const unsigned = track.unsigned.get(found.object);
     if (unsigned) unsigned.chunks.push(bytes);
-    else verifyFetched(e, track, found.object, index, bytes);
+    const verify = (): void => {
+      if (!unsigned && e.fetches.has(id)) verifyFetched(e, track, found.object, index, bytes);
+    };
+    // At the end of a download, the chunks that are still missing go to other sources at once.
+    if (isAtEnd) verify();
+    else whenHashed(e, e.ring.get(found.object), index, bytes, verify);
     tendUnsigned(e, track);
   }
 }
@@ -167,7 +178,7 @@ function verifyFetched(
   const object = e.ring.get(key);
   if (!object || object.status === "lost") return;
   if (object.chunk(index)) e.counters.duplicateBytes += bytes.length;
-  else if (chunkFault(object.descriptor, index, bytes) === undefined)
+  else if (chunkFault(object.descriptor, index, bytes, e.hashing.known.get(bytes)) === undefined)
     accept(e, track, object, index, bytes, CDN);
   else {
     e.counters.originMismatches += 1;
@@ -185,7 +196,7 @@ function onEnd(e: RelayEngine, id: number): void {
     return;
   }
   const key = found.object;
-  takeChunks(e, id, last);
+  takeChunks(e, id, last, true);
   const track = e.trackOf(key.track);
   if (!track || !e.fetches.delete(id)) return;
   e.dirty = true;

@@ -7,6 +7,7 @@ import { isPlayed, sameKey, type ObjectKey } from "../media/object.js";
 import { chunkFault, chunkLength } from "../media/statement.js";
 import { cancelFetches, isReading } from "./fetching.js";
 import { decodeFrame, FrameError, type Data, type Frame } from "./frame.js";
+import { whenHashed } from "./hashing.js";
 import { failLink, hear, onBye, onHello, send } from "./links.js";
 import { advertise, onHave, onUnavailable } from "./offers.js";
 import { onSubscribe } from "./parents.js";
@@ -126,7 +127,9 @@ function onData(e: RelayEngine, peer: string, data: Data): void {
     const assembled = link.assembleChunk(key, index, offset, whole, bytes);
     if (!assembled) return;
     link.pace.onChunk(e.now);
-    onChunk(e, peer, track, object, index, assembled);
+    whenHashed(e, object, index, assembled, () => {
+      onChunk(e, peer, key, index, assembled);
+    });
   }
 }
 
@@ -150,19 +153,20 @@ function onUnexpected(e: RelayEngine, peer: string, length: number): void {
 function onChunk(
   e: RelayEngine,
   peer: string,
-  track: Track,
-  object: RingObject,
+  key: ObjectKey,
   index: number,
   bytes: Uint8Array,
 ): void {
-  const fault = chunkFault(object.descriptor, index, bytes);
+  const [track, object] = [e.trackOf(key.track), e.ring.get(key)];
+  if (!track || !object) return;
+  const fault = chunkFault(object.descriptor, index, bytes, e.hashing.known.get(bytes));
   if (fault !== undefined) {
     e.counters.corruptChunks += 1;
     failLink(e, peer, "corrupt", fault);
     return;
   }
   track.treeFlowed = true;
-  accept(e, track, object, index, bytes, peer);
+  if (object.status === "wanted") accept(e, track, object, index, bytes, peer);
 }
 
 /** Stores and publishes a verified chunk. One without a source was assembled from parts. */

@@ -34,6 +34,7 @@ import {
   tendLinks,
 } from "./links.js";
 import { advertise } from "./offers.js";
+import { Hashing, onHashed } from "./hashing.js";
 import { Overload } from "./overload.js";
 import type { TokenBucket } from "./pacer.js";
 import { tendFeed, tendParents } from "./parents.js";
@@ -118,6 +119,7 @@ export class RelayEngine {
   readonly cdnSpeed = new CdnSpeed();
 
   readonly uplink: Uplink;
+  readonly hashing = new Hashing();
   readonly overload = new Overload();
   /** The child that was served last. The next turn begins with the one after it. */
   served = "";
@@ -215,6 +217,9 @@ export class RelayEngine {
       case "player_measured":
         this.cdnSpeed.onHead(event.latency, true, this.now);
         this.cdnSpeed.onTransfer(event.length, event.transfer);
+        break;
+      case "hashed":
+        onHashed(this, event.bytes, event.hash);
         break;
       case "timeout":
         break;

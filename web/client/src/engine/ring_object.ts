@@ -34,6 +34,8 @@ export class RingObject {
   readonly offers = new Map<string, Offer>();
   from = nowhere();
   missing: number;
+  /** The missing chunks that have arrived, and are being hashed. */
+  readonly hashing = new Set<number>();
   status: Status = "absent";
   /** Where the object begins on its track's timeline, in ms. */
   position = 0;

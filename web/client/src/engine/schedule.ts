@@ -74,7 +74,10 @@ function scheduleObject(e: RelayEngine, outlook: Outlook): void {
 
 function chooseSources(outlook: Outlook, mayFetch: boolean): Changes {
   const { object } = outlook;
-  const chunks = object.missingChunks().map((chunk) => ({ chunk, owner: outlook.owner(chunk) }));
+  const chunks = object
+    .missingChunks()
+    .filter((chunk) => !object.hashing.has(chunk))
+    .map((chunk) => ({ chunk, owner: outlook.owner(chunk) }));
   chunks.sort((a, b) => Number(!a.owner) - Number(!b.owner));
   const changes: Changes = { peers: new Map(), cdn: new Map(), needsOffers: false };
   const holders = [...object.offers.keys()].sort();

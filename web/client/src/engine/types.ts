@@ -39,6 +39,8 @@ export interface EngineConfig {
   readonly uploadIsLimited: boolean;
   /** Whether the player needs the bytes of every object. */
   readonly ignoresUnread?: boolean;
+  /** Whether the shell hashes chunks. It must answer each `hash` before it reports the end of a download. */
+  readonly hashesAside?: boolean;
   /** How far a player of parts is behind live at least, unless it names an earlier time, in ms. */
   readonly leastHoldBack?: number;
   readonly defaultLease: CdnLease;
@@ -144,6 +146,8 @@ export type Event =
     }
   | { readonly type: "player"; readonly isPresent: boolean }
   | { readonly type: "player_fetches"; readonly object: ObjectKey }
+  /** There is no hash if the browser has failed to compute it. */
+  | { readonly type: "hashed"; readonly bytes: Uint8Array; readonly hash: Uint8Array | undefined }
   | {
       readonly type: "player_measured";
       readonly length: number;
@@ -200,6 +204,7 @@ export type Command =
       readonly range: ByteRange | undefined;
     }
   | { readonly type: "cancel_fetch"; readonly id: number }
+  | { readonly type: "hash"; readonly bytes: Uint8Array }
   | { readonly type: "open_feed" | "close_feed" }
   | { readonly type: "move_feed"; readonly places: readonly Place[] }
   | { readonly type: "publish"; readonly publication: Publication }

@@ -197,17 +197,18 @@ export function chunkHash(descriptor: Descriptor, index: number): Uint8Array {
   return descriptor.chunkHashes.subarray(index * HASH_LENGTH, (index + 1) * HASH_LENGTH);
 }
 
-/** Checks a chunk against its descriptor. Returns what is wrong, or undefined if it is correct. */
+/** Checks a chunk, whose `hash` may be known, against its descriptor. Returns what is wrong, if anything. */
 export function chunkFault(
   descriptor: Descriptor,
   index: number,
   bytes: Uint8Array,
+  hash?: Uint8Array,
 ): string | undefined {
   const expected = chunkLength(descriptor, index);
   if (expected === undefined)
     return `there is no chunk ${index}: the object has ${chunkCount(descriptor)}`;
   if (bytes.length !== expected) return `chunk ${index} has ${expected} bytes, not ${bytes.length}`;
-  if (!sameBytes(hashOf(bytes), chunkHash(descriptor, index)))
+  if (!sameBytes(hash ?? hashOf(bytes), chunkHash(descriptor, index)))
     return `chunk ${index} does not match its hash`;
   return undefined;
 }

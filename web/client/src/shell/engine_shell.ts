@@ -71,6 +71,8 @@ export class EngineShell {
   /** The time until the first complete segment, in ms, or 0 if there is none yet. */
   #joinMs = 0;
   #mismatches = 0;
+  /** Resolves when the engine has got all hashes that it has asked for so far, in order. */
+  #hashed = Promise.resolve();
   #closed = false;
   #draining = false;
 
@@ -104,6 +106,8 @@ export class EngineShell {
       role,
       uploadIsLimited,
       ignoresUnread: !options.unread,
+      // Pages without TLS have no WebCrypto.
+      hashesAside: "subtle" in crypto,
       leastHoldBack: LEAST_HOLD_BACK,
     });
     this.#engine.wanted = wanted.tracks;
@@ -119,7 +123,11 @@ export class EngineShell {
     );
     this.#fetcher = new Fetcher(
       (id, update) => {
-        this.handle({ type: "fetch", id, update });
+        const tell = (): void => {
+          this.handle({ type: "fetch", id, update });
+        };
+        if (update.type === "end" || update.type === "failed") void this.#hashed.then(tell);
+        else tell();
       },
       options.resolve ?? ((uri) => uri),
       options.request ?? ((uri, init) => fetch(uri, init)),
@@ -248,6 +256,9 @@ export class EngineShell {
       case "cancel_fetch":
         this.#fetcher.cancel(command.id);
         break;
+      case "hash":
+        this.#hash(command.bytes);
+        break;
       case "open_feed":
         this.#feed.open();
         break;
@@ -273,6 +284,17 @@ export class EngineShell {
       default:
         this.#tellNode(command);
     }
+  }
+
+  #hash(bytes: Uint8Array): void {
+    const digest = crypto.subtle.digest("SHA-256", bytes as Uint8Array<ArrayBuffer>).then(
+      (hash) => new Uint8Array(hash),
+      () => undefined,
+    );
+    const tell = async (): Promise<void> => {
+      this.handle({ type: "hashed", bytes, hash: await digest });
+    };
+    this.#hashed = this.#hashed.then(tell).catch(reportUncaught);
   }
 
   #moveFeed(to: readonly Place[]): void {
