@@ -156,8 +156,11 @@ impl Association {
             self.take_events()?;
         }
         let at = self.clock.at(now);
-        if self.rtc.0.poll_timeout().is_some_and(|due| due <= at) {
-            self.rtc.0.handle_timeout(at).map_err(failed)?;
+        // The crate releases the first flight of DTLS only in this call, and sets no timer for that.
+        if !self.is_open || self.rtc.0.poll_timeout().is_some_and(|due| due <= at) {
+            // DTLS gives its handshake up with an error that does not say so.
+            let reason = |error| if self.is_open { failed(error) } else { not_opened() };
+            self.rtc.0.handle_timeout(at).map_err(reason)?;
             self.take_events()?;
         }
         self.open(now)?;
@@ -303,6 +306,39 @@ pub(super) fn failed(error: impl ToString) -> CloseReason {
     CloseReason::Failed(error.to_string())
 }
 
+pub(super) fn not_opened() -> CloseReason {
+    failed("it did not open in time")
+}
+
 fn bad_signal(error: impl ToString) -> CloseReason {
     CloseReason::BadSignal(error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::gatherer::host;
+    use super::*;
+
+    #[test]
+    fn a_link_opens_without_waiting_for_any_timer() {
+        let (config, now) = (TransportConfig::default(), Instant::now());
+        let addresses: [SocketAddr; 2] = [4001, 4002].map(|port| ([127, 0, 0, 1], port).into());
+        let (mut offering, offer) = Association::new(&config, None, now).unwrap();
+        let (accepting, answer) = Association::new(&config, Some(offer), now).unwrap();
+        offering.take_answer(answer, now).unwrap();
+        let mut ends = [offering, accepting];
+        for (own, other) in [(0, 1), (1, 0)] {
+            ends[own].add_local(host(addresses[own]));
+            ends[own].add_remote(host(addresses[other]));
+        }
+        let now = now + Duration::from_millis(1);
+        for (own, other) in [(0, 1), (1, 0)].repeat(30) {
+            ends[own].events.clear();
+            ends[own].advance(now).unwrap();
+            while let Some(packet) = ends[own].poll_packet() {
+                ends[other].receive(&packet.message, addresses[own], addresses[other], now);
+            }
+        }
+        assert_eq!(ends.map(|end| end.is_open), [true, true]);
+    }
 }

@@ -22,7 +22,7 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc::{self, error::TrySendError};
 use tokio::time::{Sleep, sleep, sleep_until};
 
-use super::association::{Association, LONGEST_CONTROL_PACKET, failed};
+use super::association::{Association, LONGEST_CONTROL_PACKET, failed, not_opened};
 use super::gatherer::{self, Gatherer};
 use super::link::{Candidate, Shared};
 use super::shared_port::{SharedPort, candidate};
@@ -235,7 +235,7 @@ impl<'a> Running<'a> {
         self.take_messages(now)?;
         self.transmit(now).await?;
         if !self.association.is_open && now >= self.open_by {
-            return Err(failed("it did not open in time"));
+            return Err(not_opened());
         }
         Ok(self.due_at(now))
     }
