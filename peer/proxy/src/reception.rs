@@ -20,9 +20,6 @@ pub(crate) struct Reception {
     due_at: Duration,
     requests: u64,
     had_master: bool,
-    /// Whether a player is likely to come. Without one, the relay engine downloads the newest segment,
-    /// which would delay the first frame.
-    expects_player: bool,
     /// What the relay engine was told last.
     has_player: bool,
     tracks: Option<BTreeSet<String>>,
@@ -36,7 +33,6 @@ impl Reception {
             due_at: state.now,
             requests: state.player.requests,
             had_master: false,
-            expects_player: state.config.source.is_some(),
             has_player: false,
             tracks: None,
             began_at: None,
@@ -58,9 +54,9 @@ impl Reception {
             TICK * u32::try_from(state.now.as_millis() / TICK.as_millis() + 1).unwrap_or(u32::MAX);
         state.is_due(self.due_at);
 
-        self.expects_player |= has_request;
-        let is_expected = self.expects_player && is_starting;
-        let is_present = state.config.is_app() || is_expected || state.latency().is_some();
+        // A new viewer expects its player. Without one, the relay engine downloads the newest segment, which
+        // would delay the first frame, and which a player with credentials would download again.
+        let is_present = state.config.is_app() || is_starting || state.latency().is_some();
         if std::mem::replace(&mut self.has_player, is_present) != is_present {
             state.tell(Event::Player { is_present });
         }
