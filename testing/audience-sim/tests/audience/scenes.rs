@@ -137,7 +137,7 @@ fn a_crowd_plays_from_a_server_that_carries_a_fifth_of_it() {
 
 #[test]
 fn a_crowd_plays_while_the_planner_learns_the_servers_capacity() {
-    crowd_stalls_at_most(scene("small-server").without_capacity(), 1..=4, 14, 60);
+    crowd_stalls_at_most(scene("small-server").without_capacity(), 1..=8, 14, 60);
 }
 
 #[test]
