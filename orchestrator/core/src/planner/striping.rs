@@ -3,7 +3,8 @@
 //! Each of these rules can ask for more stripes:
 //!
 //! - **Links.** Packet loss limits what one link carries, so a stripe costs at most [`MAX_STRIPE`].
-//!   If the links of many viewers are too slow even so, there are [`MAX_STRIPES`].
+//!   If the links of many viewers are too slow even so, there are [`MAX_STRIPES`]. Parts wait for
+//!   such reports, because the root of a stripe must request each of their small chunks by itself.
 //! - **Depth.** A viewer whose uplink carries only one copy of the stream can serve a single other
 //!   one, so such viewers form a chain. With stripes, each of them sends a part of the stream to
 //!   several others. The median uplink decides, in copies of what the viewer itself receives: see
@@ -231,8 +232,9 @@ impl Forest {
         if self.striping.has_slow_links(self.now) {
             return self.watched_trees().map(most_useful).max();
         }
+        let segments = self.watched_trees().filter(|it| !it.key.track.is_parts());
         let dearest =
-            self.watched_trees().map(|it| self.policy.edge_cost(it.track.rate_bps)).max()?;
+            segments.map(|it| self.policy.edge_cost(it.track.rate_bps)).max().unwrap_or(0);
         let carried = u8::try_from(dearest.div_ceil(MAX_STRIPE)).unwrap_or(u8::MAX);
         let would_be_deep = tree.size() / self.policy.target_roots().max(1) > SHORT_CHAIN;
         let shallow = if would_be_deep { better_for(current, self.uplinks(tree)) } else { current };

@@ -157,6 +157,18 @@ fn a_dear_stream_is_divided_so_that_links_and_uplinks_carry_it() {
 }
 
 #[test]
+fn parts_are_not_divided_for_links_that_nobody_has_reported_as_slow() {
+    for (upload, expected) in [(30 * MBIT, 1), (5 * MBIT, 8)] {
+        let mut world = world(draft(None));
+        let whole = info(0, 6_000_000);
+        world.event(CellEvent::TracksChanged { tracks: vec![in_parts(&whole), whole] });
+        (1..=6).for_each(|id| world.join_for(id, Contributor, upload, PARTS));
+        world.run(60);
+        assert_eq!(stripes(&world), expected, "{upload}");
+    }
+}
+
+#[test]
 fn a_slow_stream_gets_four_stripes_at_most_for_narrow_uplinks() {
     let mut world = World::new(draft(None));
     set_policy(&mut world, &draft(None));
