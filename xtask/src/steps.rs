@@ -207,7 +207,7 @@ pub(crate) const SLICES: &[&[Step]] = &[
         step("web: findings", "planted faults have a finding in `status`, the dashboard and the report", Scenes(&["findings"])),
     ],
     &[
-        step("setup", "`espalier setup` on a clean system, up to two browsers that share over HTTPS", Scenes(&["setup"])),
+        step("setup", "`espalier setup` on a clean system, up to two browsers that share over HTTPS", Scenes(&["setup", "setup-cargo"])),
         step("package", "all packages, the container image, and the Debian package from the installation to the purge",
              AsRoot(installation::check)),
     ],

@@ -35,7 +35,10 @@ pub(super) fn check_systemd() -> Result<(), Failure> {
     match nix::unistd::geteuid().is_root() {
         true => Ok(()),
         false => {
-            Err(Failure::usage("only root can set up services").next("run it again with sudo"))
+            // sudo does not search the user's own folders, such as that of `cargo install`.
+            let this = std::env::current_exe().unwrap_or_else(|_| "espalier".into());
+            Err(Failure::usage("only root can set up services")
+                .next(format!("run it again with sudo: `sudo {} setup …`", this.display())))
         }
     }
 }

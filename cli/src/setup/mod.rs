@@ -2,7 +2,7 @@
 //!
 //! MediaMTX takes the stream, and Caddy gets the certificate and stands in front of it and of the node.
 //!
-//! Invariant: the only existing file that changes is Caddy's own, which gets one line.
+//! Invariant: the only file of another program that changes is Caddy's own, which gets one line.
 //!
 //! Invariant: no recording is deleted without an answer or `--yes`.
 
@@ -14,6 +14,7 @@ mod draft;
 mod faults;
 mod instructions;
 mod machine;
+mod node_service;
 mod plan;
 mod takeover;
 

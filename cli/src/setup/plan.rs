@@ -12,12 +12,13 @@ use toml::Table;
 
 use super::configuration;
 use super::machine::{self, CADDY, MEDIA, ORCHESTRATOR, WEB, is_active, systemctl};
+use super::node_service::{DEFAULT_NODE, NodeService, PROGRAMS};
 
 pub(super) const FOLDER: &str = "/etc/espalier/setup";
 /// The part of it that the node may change.
 pub(super) const WEBSITE: &str = "/etc/espalier/setup/site";
 /// The user's configuration, and the one that is made from it. Relative paths mean the same in both.
-const OWN_NODE: &str = "/etc/espalier/node.toml";
+pub(super) const OWN_NODE: &str = "/etc/espalier/node.toml";
 pub(super) const NODE: &str = "/etc/espalier/node-setup.toml";
 /// The node's data directory in a folder of `--files`.
 pub(super) const DATA: &str = "data";
@@ -35,6 +36,7 @@ struct Change {
 
 #[derive(Default)]
 pub(super) struct Plan {
+    node_service: NodeService,
     changes: Vec<Change>,
     /// The services that must run, also after a reboot.
     enabled: Vec<&'static str>,
@@ -44,9 +46,8 @@ pub(super) struct Plan {
 
 /// Reads the user's configuration of the node.
 pub(super) fn own_node() -> Result<Table, Failure> {
-    let text = fs::read_to_string(OWN_NODE)
-        .or_fail(format!("cannot read {OWN_NODE}, which the Debian package installs"))?;
-    text.parse().or_usage(format!("{OWN_NODE} is not TOML"))
+    let text = read(Path::new(OWN_NODE))?;
+    text.as_deref().unwrap_or(DEFAULT_NODE).parse().or_usage(format!("{OWN_NODE} is not TOML"))
 }
 
 /// Returns the node's data directory.
@@ -59,6 +60,8 @@ pub(super) fn data_dir() -> Result<PathBuf, Failure> {
 impl Plan {
     pub(super) fn install(website: &Website) -> Result<Self, Failure> {
         let mut plan = Self::for_services(Some(website))?;
+        plan.node_service = NodeService::missing()?;
+        plan.restarted.extend((!plan.node_service.is_complete()).then_some(ORCHESTRATOR));
         plan.enabled = machine::services(website);
         plan.restarted.extend(plan.enabled.iter().filter(|it| !is_active(it)));
         Ok(plan)
@@ -77,7 +80,8 @@ impl Plan {
             (text, true) => Some(text.unwrap_or_default() + IMPORT),
         };
         let hosts = read(Path::new("/etc/hosts"))?.unwrap_or_default();
-        let program = |name: &str| machine::find(name).unwrap_or_else(|| name.into());
+        let program =
+            |name: &str| machine::find(name).unwrap_or_else(|| Path::new(PROGRAMS).join(name));
         let unit = |name| PathBuf::from(format!("/etc/systemd/system/{name}.service"));
         let (media, web) = (needed.contains(&MEDIA), needed.contains(&WEB));
         let files = [
@@ -170,6 +174,7 @@ impl Plan {
     /// Makes the changes. If Caddy would refuse them, the files are put back, so its other websites go on.
     /// `store` writes the description before the services start.
     pub(super) fn apply(&self, store: impl FnOnce() -> Result<(), Failure>) -> Result<(), Failure> {
+        self.node_service.install()?;
         self.stopped.iter().try_for_each(|it| systemctl(&["disable", "--now", it]))?;
         let mut written =
             self.changes.iter().try_for_each(|it| write(&it.path, it.after.as_deref()));
@@ -201,6 +206,7 @@ impl Plan {
 
 impl fmt::Display for Plan {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.node_service.fmt(out)?;
         for Change { path, after, .. } in &self.changes {
             let verb = match after {
                 Some(text) if text.contains(IMPORT) => "add one line to",
@@ -224,7 +230,7 @@ fn read(path: &Path) -> Result<Option<String>, Failure> {
     }
 }
 
-fn write(path: &Path, text: Option<&str>) -> Result<(), Failure> {
+pub(super) fn write(path: &Path, text: Option<&str>) -> Result<(), Failure> {
     let written = match text {
         Some(text) => create(path).and_then(|()| fs::write(path, text)),
         None if path.exists() => fs::remove_file(path),
