@@ -5,6 +5,8 @@ import { scenes } from "./scenes.mjs";
 import { Viewers } from "./viewers.mjs";
 
 const LOOK_SECONDS = 5;
+/** A new browser is busy for about this long. */
+const SETTLE_SECONDS = 3;
 
 const wait = (seconds) => new Promise((resolve) => setTimeout(resolve, seconds * 1000));
 
@@ -57,8 +59,13 @@ export async function play({ system, scene, run, wishes, origin, directory }) {
   try {
     await viewers.open();
     await origin.countAnew();
-    const began = Date.now();
-    await processor.start({ ...origin.processes, ...processes });
+    let began;
+    const prepare = async (count) => {
+      await viewers.prepare(count);
+      await wait(SETTLE_SECONDS);
+      began = Date.now();
+      await processor.start({ ...origin.processes, ...processes });
+    };
     const looks = new Looks(async () => {
       const [cdn, sights, natives] = await Promise.all([
         origin.counts(),
@@ -68,7 +75,7 @@ export async function play({ system, scene, run, wishes, origin, directory }) {
       return { cdn, viewers: { ...sights, ...natives } };
     });
     const moment = (name) => looks.note(name);
-    const stage = { viewers, control, wait, moment, random: randomFrom(run) };
+    const stage = { viewers, control, prepare, wait, moment, random: randomFrom(run) };
     const found = await act({ ...stage, end: () => looks.end() }, wishes);
     await looks.end();
     for (const { last } of viewers.all)

@@ -1,10 +1,11 @@
 // What the audiences do. A scene gets a stage: { viewers, control, random, moment(name),
-// wait(seconds), end() }. The steady part is the time from the moment "steady" to the end of the
-// scene, or until the scene calls `end`. The parameters of a scene are the length of this part, the
-// number of viewers, and the seconds between their arrivals. What it returns is recorded.
+// prepare(count), wait(seconds), end() }. The steady part is the time from the moment "steady" to the
+// end of the scene, or until the scene calls `end`. The parameters of a scene are the length of this
+// part, the number of viewers, and the seconds between their arrivals. What it returns is recorded.
 import { ping, upload } from "./house.mjs";
 
-async function arrive({ viewers, wait }, count, apart) {
+async function arrive({ viewers, wait, prepare }, count, apart) {
+  await prepare(count);
   const joins = [];
   for (let number = 0; number < count; number++) {
     joins.push(viewers.join());

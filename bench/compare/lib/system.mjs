@@ -57,8 +57,11 @@ export class System {
    */
   #settings({ behind }, own) {
     if (behind === undefined) return own;
-    const near = { liveSyncDuration: behind, liveMaxLatencyDuration: 2 * behind };
-    return { maxLiveSyncPlaybackRate: 1.5, ...near, ...own };
+    return {
+      maxLiveSyncPlaybackRate: 1.5,
+      liveSyncDuration: behind,
+      liveMaxLatencyDuration: 2 * behind,
+    };
   }
 
   /** Starts the system's servers. `options` in the result go to each viewer's page. */

@@ -34,6 +34,8 @@ export class Viewers {
   #browsers = [];
   /** The home of the next viewer, if it has been opened already. */
   #ready;
+  /** Viewers whose browsers run, and who have not joined yet. */
+  #prepared = [];
 
   /**
    * `page` is the page to open, with its `options`. The viewers have the `lines` in turn. Without
@@ -66,22 +68,36 @@ export class Viewers {
       this.#browsers = await Promise.all(Array.from({ length: BROWSERS }, () => launch()));
   }
 
-  /** Opens a viewer. Resolves when its player has been started. */
-  async join(group = "first") {
+  /**
+   * Opens the browsers of the next viewers. A browser's start takes seconds of processor time, which
+   * would stall those who already watch on the same machine.
+   */
+  async prepare(count) {
+    while (this.#prepared.length < count) this.#prepared.push(await this.#openBrowser());
+  }
+
+  async #openBrowser() {
     const number = this.all.length;
     const [id, line] = [`v${number}`, this.lines?.[number % this.lines.length]];
-    const viewer = { id, group, line, joined: Date.now(), errors: [] };
+    const viewer = { id, line, errors: [] };
     this.all.push(viewer);
     const browser = line ? await this.#atHome(viewer) : this.#browsers[this.all.length % BROWSERS];
     viewer.context = await browser.createBrowserContext();
     // With permission for the camera, a page can use every interface, including loopback.
     if (!line) await viewer.context.overridePermissions(this.origin.uri, ["camera", "microphone"]);
     await viewer.context.setCookie({ name: "viewer", value: id, domain: this.origin.host });
-    const page = await viewer.context.newPage();
+    return [viewer, await viewer.context.newPage()];
+  }
+
+  /** Opens a viewer. Resolves when its player has been started. */
+  async join(group = "first") {
+    const joined = Date.now();
+    const [viewer, page] = this.#prepared.shift() ?? (await this.#openBrowser());
+    Object.assign(viewer, { group, joined });
     page.on("pageerror", (error) => viewer.errors.push(String(error.message).slice(0, 200)));
     await page.goto(`${this.origin.uri}/${this.page}`);
     await page.evaluate((options) => window.watch(options), this.options);
-    if (line?.longTasks) await page.evaluate(blockRegularly);
+    if (viewer.line?.longTasks) await page.evaluate(blockRegularly);
     viewer.page = page;
     return viewer;
   }
