@@ -1,12 +1,11 @@
 //! Prints what simulated audiences see with Espalier, and with the CDN alone.
 
 use std::io::Write as _;
-use std::ops::Range;
 
 use clap::Parser;
 use clap::builder::PossibleValuesParser;
 use espalier_peer_core::Reason;
-use espalier_peer_network::audience::{Delivery, Fault, Figures, Scene, scenes};
+use espalier_peer_network::audience::{Delivery, Fault, Figures, scenes};
 
 /// Prints what simulated audiences see with Espalier, and with the CDN alone (the control)
 #[derive(Parser)]
@@ -96,7 +95,7 @@ fn main() -> std::io::Result<()> {
             let scene = scene.longer(longer);
             let count = if no_controls { 1 } else { 2 + usize::from(scene.has_small_origin()) };
             for (name, delivery) in &DELIVERIES[if unlimited { 2..3 } else { 0..count }] {
-                let figures = run(&scene, &seeds, *delivery);
+                let figures = scene.run_all(&seeds, *delivery);
                 let cells = COLUMNS.map(|(_, digits, of)| format!("{:.digits$}", of(&figures)));
                 let cells = cells.join(" | ").replace("NaN", "–");
                 let share =
@@ -106,19 +105,6 @@ fn main() -> std::io::Result<()> {
         }
     }
     Ok(())
-}
-
-fn run(scene: &Scene, seeds: &Range<u64>, delivery: Delivery) -> Figures {
-    let count = std::thread::available_parallelism().map_or(1, usize::from);
-    let share =
-        |n| seeds.clone().skip(n).step_by(count).map(|seed| scene.run(seed, delivery)).sum();
-    std::thread::scope(|scope| {
-        let threads: Vec<_> = (0..count).map(|n| scope.spawn(move || share(n))).collect();
-        threads
-            .into_iter()
-            .map(|thread| -> Figures { thread.join().expect("invariant: no run fails") })
-            .sum()
-    })
 }
 
 /// A column's title, its decimal places, and its value.

@@ -42,6 +42,10 @@ pub struct Figures {
     pub(super) possible_watched: Duration,
     /// The time in the waiting room.
     pub waited: Duration,
+    /// The part of that time in the steady part.
+    pub(super) steady_waited: Duration,
+    /// The length of the steady part.
+    pub(super) steady: Duration,
     /// The number of viewers who have joined the trees.
     pub joined: u64,
     /// The origin's highest load in ten seconds, in percent of its budget.
@@ -85,6 +89,24 @@ impl Figures {
     pub fn watched_of_possible(&self) -> f64 {
         let still = self.stalled + self.starts.iter().sum::<Duration>();
         100.0 * self.watched.saturating_sub(still).div_duration_f64(self.possible_watched)
+    }
+
+    /// Returns the origin's mean load in the steady part, in Mbit/s.
+    #[must_use]
+    pub fn load(&self) -> f64 {
+        8e-6 * self.steady_cdn_bytes as f64 / self.steady.as_secs_f64()
+    }
+
+    /// Returns the mean number of viewers in the waiting room in the steady part.
+    #[must_use]
+    pub fn waiting(&self) -> f64 {
+        self.steady_waited.div_duration_f64(self.steady)
+    }
+
+    /// Returns the stalled time in percent of the time watched.
+    #[must_use]
+    pub fn stalled_percent(&self) -> f64 {
+        100.0 * self.stalled.div_duration_f64(self.watched)
     }
 
     /// Returns how often per hour a viewer lost a parent that was still watching.
@@ -173,6 +195,8 @@ impl std::iter::Sum for Figures {
             sum.watched += run.watched;
             sum.possible_watched += run.possible_watched;
             sum.waited += run.waited;
+            sum.steady_waited += run.steady_waited;
+            sum.steady += run.steady;
             sum.joined += run.joined;
             sum.peak_load_percent = sum.peak_load_percent.max(run.peak_load_percent);
             sum.add_reasons(run.cdn_bytes_by_reason);

@@ -1,6 +1,7 @@
 //! Runs a scene.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use espalier_media::SegmentRates;
@@ -76,7 +77,7 @@ impl Scene {
             figures: Figures::default(),
         };
         let before = run.until(self.steady);
-        let received = run.office_bytes();
+        let (received, waited) = (run.office_bytes(), run.figures.waited);
         let after = run.until(self.seconds);
         let one_copy = self.stream_bps() * (self.seconds - self.steady) / 8;
         let offices = received.into_iter().zip(run.office_bytes());
@@ -96,11 +97,31 @@ impl Scene {
                 .map(|(before, after)| (after - before) * 100 / one_copy)
                 .collect(),
             stalled_by_run: vec![run.figures.stalled],
+            steady: Duration::from_secs(self.seconds - self.steady),
+            steady_waited: run.figures.waited - waited,
             cdn_bytes: after.1,
             steady_played_bytes: after.0 - before.0,
             steady_cdn_bytes: after.1 - before.1,
             ..run.figures
         }
+    }
+
+    /// Runs the scene with each of these seeds, on all cores, and returns the sum.
+    ///
+    /// # Panics
+    /// Panics if a run does.
+    #[must_use]
+    pub fn run_all(&self, seeds: &Range<u64>, delivery: Delivery) -> Figures {
+        let count = std::thread::available_parallelism().map_or(1, usize::from);
+        let share =
+            |n| seeds.clone().skip(n).step_by(count).map(|seed| self.run(seed, delivery)).sum();
+        std::thread::scope(|scope| {
+            let threads: Vec<_> = (0..count).map(|n| scope.spawn(move || share(n))).collect();
+            threads
+                .into_iter()
+                .map(|thread| -> Figures { thread.join().expect("invariant: no run fails") })
+                .sum()
+        })
     }
 
     fn world(&self, number: u64) -> Planned {

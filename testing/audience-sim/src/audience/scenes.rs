@@ -161,6 +161,12 @@ impl Scene {
         bps(self.origin_uplink) < self.stream_bps() * self.homes as u64
     }
 
+    /// Returns the stream's bitrate in Mbit/s.
+    #[must_use]
+    pub fn stream_mbps(&self) -> f64 {
+        self.stream_kbit as f64 / 1_000.0
+    }
+
     pub(super) fn has(&self, ingredient: Ingredient) -> bool {
         self.with.contains(&ingredient)
     }
@@ -216,6 +222,7 @@ pub fn scenes() -> Vec<Scene> {
         hd,
         Scene { name: "hd-slow", lines: &[(5, 25)], ..hd },
         Scene { name: "hd-parts", with: &[Parts], ..hd },
+        Scene { name: "hd-parts-lossy", round_trip_ms: (40, 40), loss_ppm: 10_000, tcp: Some(Transport::Bbr), with: &[Parts], ..hd },
         Scene { name: "hd-far-lossy", seconds: 150, round_trip_ms: (80, 80), loss_ppm: 10_000, tcp: Some(Transport::Bbr), ..hd },
         Scene { name: "no-ranges", with: &[NoRanges], ..hd },
         Scene { name: "no-ranges-parts", stream_kbit: 4_500, with: &[NoRanges, Parts], ..hd },
@@ -258,6 +265,7 @@ pub fn scenes() -> Vec<Scene> {
         Scene { name: "half-refuse", consent: 50, ..thousand },
         budget,
         Scene { name: "budget-ladder", with: &[Pages, PhonesOnWifi, Ladder, Nats, OpenNats, Unequal, Churn, Radio, Jitter], ..budget },
+        Scene { name: "website", seconds: 180, steady: 120, are_guests: true, with: &[Pages, PhonesOnWifi, Nats, OpenNats, Unequal, Churn, Radio, Jitter], ..budget },
         Scene { name: "home-show", homes: 50, stream_kbit: 2_500, origin_uplink: 20, ..budget },
         Scene { name: "company", seconds: 100, steady: 70, homes: 0, offices: &COMPANY, arrival: 25, ..office },
     ]
