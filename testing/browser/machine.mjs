@@ -1,6 +1,6 @@
 // A clean Debian that systemd has booted, with a name in the DNS and an ACME server beside it. It needs root.
 import { execFile } from "node:child_process";
-import { mkdir, readFile, writeFile } from "node:fs/promises";
+import { chmod, mkdir, mkdtemp, readFile, writeFile } from "node:fs/promises";
 import { get } from "node:https";
 import { buffer, text } from "node:stream/consumers";
 import { promisify } from "node:util";
@@ -36,11 +36,11 @@ export class Machine {
   }
 
   static async #make(stage) {
-    const root = `${stage.directory}/machine`;
+    const root = await mkdtemp(`${stage.directory}/machine-`);
     const line = await Line.make(stage.directory, SUBNET);
     stage.lines.push(line);
     const machine = Object.assign(new Machine(), { stage, root, line });
-    await mkdir(root);
+    await chmod(root, 0o755);
     await run(
       `tar -xf ${process.env.ESPALIER_SYSTEM} -C ${root}`,
       `cp ${process.env.ESPALIER_PACKAGE} ${root}/package.deb`,

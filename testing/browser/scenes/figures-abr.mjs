@@ -3,6 +3,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { anyPlayer, mpdOf, ownOrigin, threeSegments } from "../any_player.mjs";
 import { player } from "../players.mjs";
+import { RUNS, printTable, summary } from "../runs.mjs";
 
 /** The bitrates in kbit/s, by the height of the video. */
 const LADDER = { 54: 365, 72: 730, 90: 1100, 108: 2000 };
@@ -89,16 +90,9 @@ async function measure({ line, tab, openedAt }, age) {
 
 const sum = (values) => values.reduce((all, one) => all + one, 0);
 
-/** Formats the mean of the runs, and their range if they differ. */
-function summary(values, digits) {
-  const figures = [sum(values) / values.length, Math.min(...values), Math.max(...values)];
-  const [mean, least, most] = figures.map((value) => value.toFixed(digits));
-  return least === most ? mean : `${mean} (${least}–${most})`;
-}
-
 export default async function abr(stage, say) {
   const runs = [];
-  for (let run = 0; run < Number(process.env.RUNS ?? 6); run++) {
+  for (let run = 0; run < RUNS; run++) {
     await stage.channel(`ladder-${run}`, await ownOrigin(stage, STREAM));
     await stage.native({ upload: "200mbit", tracks: ["v0", "v1", "v2", "v3"] });
     const rows = [];
@@ -122,7 +116,5 @@ export default async function abr(stage, say) {
       ),
     ),
   ]);
-  const head = ["player", ...columns];
-  for (const cells of [head, head.map(() => "---"), ...body])
-    console.log(`| ${cells.join(" | ")} |`);
+  printTable(["player", ...columns], body);
 }

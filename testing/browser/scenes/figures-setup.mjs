@@ -9,6 +9,7 @@ import { limit, run } from "../namespaces.mjs";
 import { HUB } from "../network.mjs";
 import { PlainPlayer } from "../plain_player.mjs";
 import { PROGRAMS, until } from "../processes.mjs";
+import { RUNS, printTable, summary } from "../runs.mjs";
 import { shows } from "../watching.mjs";
 
 const PICTURES = fileURLToPath(new URL("../../../target/pictures/crowd/", import.meta.url));
@@ -20,6 +21,12 @@ const UPLINK_MBPS = 18;
 const OTHERS = 27;
 const ARRIVAL_S = 60;
 const SECONDS = 120;
+const COLUMNS = [
+  "peak load, % of the budget",
+  "stalled, s",
+  "peers that play, of 14",
+  "other players that play, of 13",
+];
 
 /** Starts a native peer that knows the machine's name and authority. Returns its playlist's URL. */
 async function nativePeer(stage, folder) {
@@ -103,9 +110,19 @@ async function play(stage, say, machine) {
   const inPages = await Promise.all(tabs.map((tab) => tab.evaluate("window.stalledMs")));
   const stalledMs = [...inPages, ...seen.map((one) => one.stalledMs)].reduce((a, b) => a + b);
   const watching = (kind) => seen.filter((one, n) => n % 2 === kind && one.hasPlayed).length;
-  console.log(`| peak load, % of the budget | stalled, s | peers that play | other players that play |
-| --- | --- | --- | --- |
-| ${Math.round((100 * peak) / BUDGET_MBPS)} | ${(stalledMs / 1_000).toFixed(1)} | ${watching(0)} of 14 | ${watching(1)} of 13 |`);
+  return [(100 * peak) / BUDGET_MBPS, stalledMs / 1_000, watching(0), watching(1)];
 }
 
-export default (stage, say) => Machine.use(stage, say, (machine) => play(stage, say, machine));
+export default async function setup(stage, say) {
+  const runs = [];
+  while (runs.length < RUNS) {
+    await Machine.use(stage, say, async (machine) => runs.push(await play(stage, say, machine)));
+    await stage.tidy();
+  }
+  const cell = (title, at) =>
+    summary(
+      runs.map((run) => run[at]),
+      Number(title === "stalled, s"),
+    );
+  printTable(COLUMNS, [COLUMNS.map(cell)]);
+}

@@ -10,12 +10,26 @@ pub(crate) struct Comparison {
     /// Also measure the node in this directory, such as that of a release
     #[arg(long, value_name = "DIRECTORY", env = "ESPALIER_RELEASED")]
     beside: Option<PathBuf>,
-    /// How often to measure each node
+    /// How often to measure each program
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     runs: u32,
 }
 
 impl Comparison {
+    /// Measures a program that is no node `runs` times.
+    pub(crate) async fn repeated(
+        &self,
+        whose: &'static str,
+        measure: impl AsyncFn() -> anyhow::Result<Run>,
+    ) -> anyhow::Result<Measured> {
+        let mut measured = Measured::new(whose);
+        for run in 1..=self.runs {
+            eprintln!("run {run} of {}, {whose}", self.runs);
+            measured.runs.push(measure().await?);
+        }
+        Ok(measured)
+    }
+
     /// Measures each program `runs` times, and reverses their order after each run. A program gets
     /// slightly lower figures if it is the first, so an even number of runs is fair.
     pub(crate) async fn in_turn(

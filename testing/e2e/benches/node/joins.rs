@@ -14,7 +14,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use espalier_e2e::table::{Measured, Run, table};
+use espalier_e2e::table::{Run, table};
 
 use crate::audience::{Audience, join_cold};
 use crate::cluster::{Cluster, Layout};
@@ -53,9 +53,8 @@ pub(crate) async fn run(options: &Options) -> anyhow::Result<()> {
     };
     let mut measured = options.comparison.in_turn(measure).await?;
     if !options.without_etcd {
-        let dir = tempfile::tempdir()?;
-        let runs = vec![etcd::puts(dir.path(), &rounds).await?];
-        measured.push(Measured { whose: "etcd's puts", runs });
+        let puts = async || etcd::puts(tempfile::tempdir()?.path(), &rounds).await;
+        measured.push(options.comparison.repeated("etcd's puts", puts).await?);
     }
     println!("{}", table(&measured));
     Ok(())

@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result};
 use espalier_e2e::Process;
 use espalier_e2e::scene::CHANNEL;
 use espalier_e2e::session::{Session, opening};
-use espalier_e2e::table::{Measured, Run, named, table};
+use espalier_e2e::table::{Run, named, table};
 use espalier_proto::v1::node_message::Kind;
 use espalier_proto::v1::{Notice, notice};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -47,11 +47,12 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
         measure(cluster.nodes[0].process(), &cluster.viewer, options).await
     };
     let mut measured = options.comparison.in_turn(node).await?;
-    let directory = tempfile::tempdir()?;
-    let mut bare =
-        Process::start("bare", &std::env::current_exe()?, ["bare-server"], directory.path())?;
-    let runs = vec![measure(&mut bare, "none", options).await?];
-    measured.push(Measured { whose: "bare tonic server", runs });
+    let bare = async || {
+        let (program, directory) = (std::env::current_exe()?, tempfile::tempdir()?);
+        let mut bare = Process::start("bare", &program, ["bare-server"], directory.path())?;
+        measure(&mut bare, "none", options).await
+    };
+    measured.push(options.comparison.repeated("bare tonic server", bare).await?);
     println!("{}", table(&measured));
     Ok(())
 }
