@@ -37,9 +37,11 @@ export class Machine {
 
   static async #make(stage) {
     const root = await mkdtemp(`${stage.directory}/machine-`);
+    // Each machine has its own authority, which its browsers find in their home directory.
+    const home = await mkdtemp(`${stage.directory}/home-`);
     const line = await Line.make(stage.directory, SUBNET);
     stage.lines.push(line);
-    const machine = Object.assign(new Machine(), { stage, root, line });
+    const machine = Object.assign(new Machine(), { stage, root, home, line });
     await chmod(root, 0o755);
     await run(
       `tar -xf ${process.env.ESPALIER_SYSTEM} -C ${root}`,
@@ -47,7 +49,7 @@ export class Machine {
       `cp ${process.env.ESPALIER_MEDIAMTX} ${root}/mediamtx`,
     );
     await writeFile(`${root}/etc/resolv.conf`, `nameserver ${HUB}\n`);
-    await machine.#startAuthority(stage.directory, `${root}/usr/local/share/ca-certificates`);
+    await machine.#startAuthority(home, `${root}/usr/local/share/ca-certificates`);
     await machine.boot();
     await machine.run("update-ca-certificates && dpkg -i /package.deb");
     return machine;
@@ -132,7 +134,7 @@ export class Machine {
       mdns: true,
       // WebRTC adds a dot to the name.
       flags: [`--host-resolver-rules=MAP ${NAME}* ${ADDRESS}`],
-      env: { HOME: stage.directory },
+      env: { HOME: this.home },
     });
   }
 }

@@ -63,6 +63,8 @@ export class Namespace {
     await this.inside(
       "ip link set lo up",
       `ip address add ${address} dev uplink`,
+      // Otherwise, the link-local address appears a second later, and Chromium then cancels its requests.
+      "[ ! -d /proc/sys/net/ipv6 ] || echo 0 > /proc/sys/net/ipv6/conf/uplink/accept_dad",
       "ip link set uplink up",
       `ip route add default via ${gateway}`,
     );
