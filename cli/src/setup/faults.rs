@@ -20,6 +20,10 @@ pub(super) fn of_program(mediamtx: &Path) -> Option<String> {
 fn of_version(text: &str) -> Option<String> {
     let numbers = text.trim_start_matches('v').split(['.', '-', '+']).take(3);
     let version: Vec<u32> = numbers.map(|it| it.parse().ok()).collect::<Option<_>>()?;
+    // A build from the source, such as conda-forge's, does not know its version.
+    if version == [0, 0, 0] {
+        return None;
+    }
     let open = FIXED_IN.iter().filter(|(fixed, _)| *version < fixed[..]);
     let lines: String =
         open.map(|([a, b, c], what)| format!("\n  before {a}.{b}.{c}: {what}")).collect();
@@ -40,9 +44,8 @@ mod tests {
             "{warning}"
         );
         assert!(of_version("v1.9.3").unwrap().contains("before 1.17.1"));
-        assert_eq!(
-            [of_version("v1.19.3"), of_version("2.0.0-rc1"), of_version("")],
-            [None, None, None]
-        );
+        for version in ["v1.19.3", "2.0.0-rc1", "v0.0.0", ""] {
+            assert_eq!(of_version(version), None, "{version}");
+        }
     }
 }
