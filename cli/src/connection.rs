@@ -23,6 +23,9 @@ use crate::status;
 
 /// The configuration of a node that runs as a service. The Debian package installs it.
 const CONFIGURATION: &str = "/etc/espalier/node.toml";
+/// The first API token of that node. Only root and the node can read it.
+const INSTALLED_TOKEN: &str = "/var/lib/espalier/admin.token";
+const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:7300";
 /// The port at which `espalier-orchestrator --dev` listens by default.
 const DEFAULT_PORT: u16 = 7300;
 /// The beginning of a certificate in a PEM file.
@@ -41,11 +44,11 @@ pub(crate) struct ConnectionArgs {
         long,
         env = "ESPALIER_ENDPOINT",
         value_name = "URL",
-        default_value = "http://127.0.0.1:7300",
+        default_value = DEFAULT_ENDPOINT,
         help_heading = "Connection"
     )]
     pub(crate) endpoint: String,
-    /// An API token
+    /// An API token. With sudo, this machine's own node needs none
     #[arg(
         long,
         env = "ESPALIER_TOKEN",
@@ -79,7 +82,8 @@ impl ConnectionArgs {
     /// Returns a usage failure for an invalid endpoint or token, and a failure with exit code 69 if
     /// the orchestrator cannot be reached.
     pub(crate) async fn connect(&self) -> Result<Connection, Failure> {
-        let token = self.token.as_deref().map(bearer).transpose()?;
+        let token = self.token_or(Path::new(INSTALLED_TOKEN));
+        let token = token.as_deref().map(bearer).transpose()?;
         let texts: Vec<&str> = self.endpoint.split(',').map(str::trim).collect();
         let endpoints: Vec<Endpoint> = texts
             .iter()
@@ -106,6 +110,13 @@ impl ConnectionArgs {
             Some(next) => failure.next(next),
             None => failure,
         })
+    }
+
+    /// Returns the given token, or else the one in this file, which no other endpoint may get.
+    fn token_or(&self, file: &Path) -> Option<String> {
+        let is_installed_node = self.endpoint == DEFAULT_ENDPOINT;
+        let installed = || is_installed_node.then(|| std::fs::read_to_string(file).ok())?;
+        self.token.clone().or_else(installed)
     }
 }
 
@@ -345,6 +356,23 @@ mod tests {
             let command = "systemctl status espalier-orchestrator";
             assert_eq!(advice.contains(command), service, "{endpoint}: {advice}");
             assert_eq!(advice.contains("--dev"), !service, "{endpoint}: {advice}");
+        }
+    }
+
+    #[test]
+    fn the_installed_token_goes_only_to_the_installed_node() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "installed").unwrap();
+        for (endpoint, given, expected) in [
+            (DEFAULT_ENDPOINT, None, Some("installed")),
+            (DEFAULT_ENDPOINT, Some("given"), Some("given")),
+            ("http://127.0.0.1:7400", None, None),
+            ("http://127.0.0.1:7300,https://node.example", None, None),
+        ] {
+            let token = given.map(str::to_owned);
+            let args = ConnectionArgs { endpoint: endpoint.to_owned(), token, ca: None };
+            assert_eq!(args.token_or(file.path()).as_deref(), expected, "{endpoint}");
+            assert_eq!(args.token_or(Path::new("missing")).as_deref(), given);
         }
     }
 

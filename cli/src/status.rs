@@ -7,8 +7,8 @@ use tonic::{Code, Status};
 use tonic_types::StatusExt;
 
 /// Where to find an API token.
-pub(crate) const FIND_TOKEN: &str = "give an API token with --token or ESPALIER_TOKEN. An installed node keeps its first one \
-    in a file: `export ESPALIER_TOKEN=$(sudo cat /var/lib/espalier/admin.token)`; `espalier-orchestrator --dev` prints one";
+pub(crate) const FIND_TOKEN: &str = "give an API token with --token or ESPALIER_TOKEN. On the node's machine, run this with sudo, \
+    which reads /var/lib/espalier/admin.token; `espalier-orchestrator --dev` prints one";
 
 /// What to do if the cluster has no majority.
 pub(crate) const WITHOUT_MAJORITY: &str = "start the nodes that are down; `espalier cluster status --local` shows which \

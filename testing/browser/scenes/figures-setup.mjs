@@ -100,11 +100,7 @@ async function play(stage, say, machine) {
   };
   const arrivals = Array.from({ length: OTHERS }, (_, n) => arrive(n));
   const [peak, , ...players] = await Promise.all([peakLoad(machine), answer(), ...arrivals]);
-  say(
-    await machine.run(
-      "ESPALIER_TOKEN=$(cat /var/lib/espalier/admin.token) espalier channel origin stream",
-    ),
-  );
+  say(await machine.run("espalier channel origin stream"));
 
   const seen = players.map((player) => player.end());
   const inPages = await Promise.all(tabs.map((tab) => tab.evaluate("window.stalledMs")));

@@ -37,6 +37,8 @@ async function play(stage, machine) {
   await obstaclesAreNamed(machine);
   const printed = printedBySetup(await machine.run(SETUP));
   await onlyNewProgramsRestartTheNode(machine);
+  assert.match(await machine.run("espalier channel list"), /^stream /m);
+  await assert.rejects(machine.run("su streamer -c 'espalier channel list'"), /with sudo/);
   // The node needs this to apply what the dashboard changes.
   assert.equal(await machine.run("stat -c %U /etc/espalier/setup/site"), "espalier\n");
 

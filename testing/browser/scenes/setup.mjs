@@ -8,7 +8,6 @@ import { guest, says, share, shows, text } from "../watching.mjs";
 
 const PICTURE = new URL("../../../target/pictures/dashboard/streams.png", import.meta.url).pathname;
 const SETUP = `espalier setup ${NAME} --acme ${ACME}`;
-const ADMIN = "ESPALIER_TOKEN=$(cat /var/lib/espalier/admin.token) espalier";
 const FILES = "find /etc/espalier /etc/caddy /etc/systemd -type f | sort | xargs sha256sum";
 const PROCESSES = "systemctl show -p MainPID caddy espalier-media espalier-orchestrator";
 
@@ -95,13 +94,13 @@ async function privateWins(machine, tabs, link) {
   await machine.run("systemctl stop espalier-orchestrator");
   assert.equal(await status(), 200, "a public stream outlasts the node");
   await machine.run(SETUP);
-  await machine.run(`${ADMIN} channel update stream --private`);
+  await machine.run(`espalier channel update stream --private`);
   await machine.run(SETUP);
   assert.equal(await status(), 401);
   await machine.run("systemctl stop espalier-orchestrator");
   assert.equal(await status(), 503);
   await machine.run(SETUP);
-  const token = (await machine.run(`${ADMIN} token issue --channel stream --ttl 1h`)).trim();
+  const token = (await machine.run(`espalier token issue --channel stream --ttl 1h`)).trim();
   for (const tab of tabs) {
     await tab.goto("about:blank");
     await tab.goto(`${link}#token=${token}`);
@@ -109,7 +108,7 @@ async function privateWins(machine, tabs, link) {
   await Promise.all(tabs.map((tab) => shows(tab, 180)));
   await share(tabs);
   assert.match(await machine.run(`espalier check '${link}#token=${token}'`), /ok +keyframes/);
-  await machine.run(`${ADMIN} channel update stream --public`);
+  await machine.run(`espalier channel update stream --public`);
 }
 
 /** Runs while the first stream is live. The dashboard then locks the viewers and the encoder out. */
@@ -146,8 +145,8 @@ async function secondStream(stage, machine, send, tabs) {
   await dashboard.click("dialog .danger");
   await until("the old key is disconnected", () => !sender.running);
   await card.getByText("Off the air").waitFor();
-  assert.match(await machine.run(`${ADMIN} status`), /board +off-air/);
-  const report = JSON.parse(await machine.run(`${ADMIN} report stream --format json`));
+  assert.match(await machine.run(`espalier status`), /board +off-air/);
+  const report = JSON.parse(await machine.run(`espalier report stream --format json`));
   assert.deepEqual([report.total.bytes_to_signers, report.peak_viewers > 0], [0, true]);
   await dashboard.close();
   await machine.run("espalier setup --channel board --remove");
