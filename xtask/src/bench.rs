@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::action::Action::{self, Cargo, CargoBesideReleased, CargoWith, Npm, Own, Scenes};
-use crate::cargo::{Profile, WITHOUT_JEMALLOC};
+use crate::cargo::Profile;
 use crate::console::say;
 use crate::dist::{apps, deployment};
 use crate::pages;
@@ -36,7 +36,7 @@ const BENCHES: &[Bench] = &[
     Bench { name: "audience", what: "what simulated viewers on realistic connections see with Espalier, and with the CDN alone",
             commands: &[Cargo(&["run", "--release", "--package=espalier-peer-network", "--example=audience"])] },
     Bench { name: "budget", what: "the load and the stalls of a crowd at the site from `espalier setup`, half of which does not share",
-            commands: &[Own(pages::make), Cargo(&["build", "--profile=test", "--workspace", "--bins", WITHOUT_JEMALLOC]), Scenes(&["figures-setup"])] },
+            commands: &[Own(pages::make), BUILD, Scenes(&["figures-setup"])] },
     Bench { name: "joins", what: "joins that three nodes commit, compared with etcd's puts",
             commands: &[BUILD, Cargo(&["bench", "--profile=release", "--package=espalier-e2e", "--bench=node", "--", "joins"])] },
     Bench { name: "cells", what: "joins in one channel with one node and three, and with two gateways and six",

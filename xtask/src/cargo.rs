@@ -26,10 +26,7 @@ pub(crate) fn cargo<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Command
     // subcommands in `target/tools` are started directly.
     let subcommand = arguments.peek().and_then(|name| tools::subcommand(name));
     let mut command = Command::new(subcommand.as_deref().unwrap_or(Path::new(&own)));
-    command.args(arguments).current_dir(workspace());
-    for (name, _) in env::vars_os().filter(|(name, _)| is_of_this_run(name)) {
-        command.env_remove(name);
-    }
+    as_typed(command.args(arguments));
     if env::var_os("NEXTEST_TEST_THREADS").is_none() {
         // Most tests spend most of their time waiting. `.config/nextest.toml` lists the others.
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
@@ -41,6 +38,14 @@ pub(crate) fn cargo<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Command
         command.env("CARGO_INCREMENTAL", "0");
     }
     command
+}
+
+/// Makes a command run as if the user had typed it in the workspace's directory.
+pub(crate) fn as_typed(command: &mut Command) -> &mut Command {
+    for (name, _) in env::vars_os().filter(|(name, _)| is_of_this_run(name)) {
+        command.env_remove(name);
+    }
+    command.current_dir(workspace())
 }
 
 /// Returns whether cargo has set this variable for xtask itself.

@@ -1,21 +1,24 @@
 //! Writes the tables of `docs/benchmarks.md`.
 //!
 //! A section of that page has an indented command and a table. The command prints a Markdown table, whose
-//! rows replace those on the page. The page's own head row chooses the columns.
+//! rows replace those on the page. The page's own head row chooses the columns. A table of real programs
+//! is followed by a line that names the machine, which is rewritten too.
 
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::cargo::{Profile, build_programs, workspace};
+use crate::cargo::{Profile, as_typed, build_programs, workspace};
 use crate::console::say;
+use crate::dist::programs;
 use crate::files::read;
 use crate::pages;
 use crate::tools::{self, Needed};
 
 const PAGE: &str = "docs/benchmarks.md";
 const HEADING: &str = "\n## ";
+const MACHINE: &str = "Measured on ";
 
 /// Measures the sections whose heading has this word, or all of them.
 ///
@@ -44,7 +47,8 @@ pub(crate) fn write(word: Option<&str>) -> Result<()> {
         let page = read(PAGE)?;
         let section = page.split(HEADING).find(|it| command_of(it) == Some(command));
         let section = section.with_context(|| format!("{PAGE} no longer has `{command}`"))?;
-        crate::files::write(&file, page.replace(section, &with_rows(section, &printed)?))?;
+        let measured = with_machine(&with_rows(section, &printed)?, &machine()?);
+        crate::files::write(&file, page.replace(section, &measured))?;
     }
     Ok(())
 }
@@ -56,12 +60,29 @@ fn command_of(section: &str) -> Option<&str> {
 /// Runs a command, and shows and returns what it prints.
 fn run(command: &str) -> Result<String> {
     let mut shell = Command::new("sh");
-    shell.args(["-c", command]).current_dir(workspace()).stdout(Stdio::piped());
+    as_typed(shell.args(["-c", command])).stdout(Stdio::piped());
+    shell.env("ESPALIER_BIN_DIR", programs::for_benchmarks()?);
     let mut child = shell.spawn().with_context(|| format!("`{command}` did not run"))?;
     let lines = BufReader::new(child.stdout.take().context("the command's output")?).lines();
     let lines: Vec<String> = lines.map_while(Result::ok).inspect(|line| say(line)).collect();
     ensure!(child.wait()?.success(), "`{command}` failed: see above");
     Ok(lines.join("\n"))
+}
+
+/// Describes this machine, such as "2 cores of AMD EPYC".
+fn machine() -> Result<String> {
+    let processors = std::fs::read_to_string("/proc/cpuinfo").context("read /proc/cpuinfo")?;
+    let model = processors.lines().find_map(|line| line.strip_prefix("model name"));
+    let model = model.map_or(std::env::consts::ARCH, |it| it.trim_start_matches([' ', '\t', ':']));
+    Ok(format!("{} cores of {model}", std::thread::available_parallelism()?))
+}
+
+/// Returns a section whose line about the machine, if it has one, names this machine.
+fn with_machine(section: &str, machine: &str) -> String {
+    match section.lines().find(|line| line.starts_with(MACHINE)) {
+        Some(line) => section.replace(line, &format!("{MACHINE}{machine}.")),
+        None => section.to_owned(),
+    }
 }
 
 /// Returns the lines of the last table in a text.
@@ -121,6 +142,23 @@ mod tests {
         ] {
             let error = with_rows(SECTION, printed).unwrap_err().to_string();
             assert!(error.contains(cause), "{error}");
+        }
+    }
+
+    #[test]
+    fn only_the_line_about_the_machine_is_rewritten() {
+        let section = format!("{SECTION}\nMeasured on 1 core.\nMore\n");
+        assert_eq!(with_machine(&section, "8 cores"), section.replace("1 core", "8 cores"));
+        assert_eq!(with_machine(SECTION, "8 cores"), SECTION);
+    }
+
+    #[test]
+    fn each_table_of_the_page_names_its_machine_or_is_simulated() {
+        for section in include_str!("../../docs/benchmarks.md").split(HEADING) {
+            let Some(command) = command_of(section) else { continue };
+            let is_simulated = command.contains("espalier-peer-network");
+            assert_eq!(section.starts_with("Simulated"), is_simulated, "{section}");
+            assert_eq!(section.contains(MACHINE), !is_simulated, "{section}");
         }
     }
 

@@ -39,8 +39,9 @@ pub(crate) fn require_machine(names: &[&str]) -> Result<()> {
 ///
 /// When a program cannot be installed, or the Debian package cannot be made.
 pub(crate) fn command(names: &[&str]) -> Result<Command> {
-    let mut variables =
-        vec![("PATH", tools::path().into()), ("ESPALIER_BIN_DIR", programs::built()?)];
+    let is_benchmark = names.iter().any(|name| name.starts_with("figures-"));
+    let built = if is_benchmark { programs::for_benchmarks() } else { programs::built() }?;
+    let mut variables = vec![("PATH", tools::path().into()), ("ESPALIER_BIN_DIR", built.clone())];
     if has_kind(names, "released") {
         variables.push((released::VARIABLE, released::programs()?));
     }
@@ -61,7 +62,7 @@ pub(crate) fn command(names: &[&str]) -> Result<Command> {
     let mut env = Command::new("env");
     if has_kind(names, "setup") {
         variables.push(("ESPALIER_SYSTEM", installation::system_with_caddy()?));
-        variables.push(("ESPALIER_PACKAGE", crate::dist::debian_for_checks()?));
+        variables.push(("ESPALIER_PACKAGE", crate::dist::debian_for_checks(&built)?));
         env = tools::as_root("env")?;
     }
     // sudo would drop the variables of its own environment.

@@ -110,17 +110,17 @@ pub(crate) fn run(args: &DistArgs) -> Result<Packages> {
     Ok(Packages { debian, image })
 }
 
-/// Makes only the Debian package, from the programs of the checks, and returns its path. It is not
+/// Makes only the Debian package, from the programs in `built`, and returns its path. It is not
 /// compressed, which would take minutes for these large programs.
 ///
 /// # Errors
 ///
 /// When a program is missing, or when a tool fails.
-pub(crate) fn debian_for_checks() -> Result<PathBuf> {
+pub(crate) fn debian_for_checks(built: &Path) -> Result<PathBuf> {
     let directory = in_target("debian-for-checks")?;
     create_empty(&directory)?;
     let staging = directory.join("staging");
-    let contents = Contents::stage(Machine::Host, &programs::built()?, &staging)?;
+    let contents = Contents::stage(Machine::Host, built, &staging)?;
     let package = contents.debian(&directory, &["-Znone"])?;
     remove(&staging)?;
     Ok(package)

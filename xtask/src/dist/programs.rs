@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 
 use super::{Machine, PROGRAMS, VERSION};
-use crate::cargo::programs_directory;
+use crate::cargo::{Profile, programs_directory};
 use crate::console::say;
 use crate::files::create;
 use crate::process::output;
@@ -17,6 +17,11 @@ pub(crate) const NAMES: [&str; 4] =
 /// Returns the directory of the programs that the checks test.
 pub(crate) fn built() -> Result<PathBuf> {
     std::env::var_os(PROGRAMS).map_or_else(programs_directory, |it| Ok(it.into()))
+}
+
+/// Returns the directory of the programs that the benchmarks measure.
+pub(crate) fn for_benchmarks() -> Result<PathBuf> {
+    std::env::var_os(PROGRAMS).map_or_else(|| Profile::Release.directory(), |it| Ok(it.into()))
 }
 
 /// Copies the programs without their symbols, and returns the directory of the copies.
