@@ -158,7 +158,8 @@ fn a_dear_stream_is_divided_so_that_links_and_uplinks_carry_it() {
 
 #[test]
 fn parts_are_not_divided_for_links_that_nobody_has_reported_as_slow() {
-    for (upload, expected) in [(30 * MBIT, 1), (5 * MBIT, 8)] {
+    // Narrow uplinks still get stripes, against long chains.
+    for (upload, expected) in [(30 * MBIT, 1), (5 * MBIT, 4)] {
         let mut world = world(draft(None));
         let whole = info(0, 6_000_000);
         world.event(CellEvent::TracksChanged { tracks: vec![in_parts(&whole), whole] });
