@@ -1,6 +1,6 @@
 //! `POST /stream`: tells a page the stream of a channel, or the channel of a stream.
 //!
-//! It needs no session, so a page can play before its viewer has agreed to anything. With a `viewer`, the
+//! It needs no session, so a page can play before its viewer has agreed to anything. With a `peer`, the
 //! call is also that viewer's check-in at the stream's origin.
 
 mod check_in;
