@@ -65,6 +65,8 @@ async function measure({ scenes, system: systems, runs, seed, browsers = 0, lear
           all[0][title][1],
         );
       rows.push([name, system, ...titles.map(column)]);
+      // If a later scene fails, the table is not printed.
+      console.error(titles.map((title) => `${title}: ${column(title)}`).join("; "));
     }
   const head = ["scene", "system", ...titles];
   for (const row of [head, head.map(() => "---"), ...rows]) console.log(`| ${row.join(" | ")} |`);

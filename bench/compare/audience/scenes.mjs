@@ -49,7 +49,7 @@ export function visitsOf({ scale, homes, office, arrival, seconds, isMixed, port
     const up = isMixed ? UPLINKS[Math.floor(uplinks[n] * UPLINKS.length)] : 20;
     const down = Math.min(1_000, Math.max(25, up * 5));
     const nat = !isMixed || nats[n] >= 0.18 ? "usual" : nats[n] < 0.04 ? "no-udp" : "symmetric";
-    const kind = isMixed && { isTelephone: devices[n] < 0.4, hasWifi: radios[n] < 0.7 };
+    const kind = isMixed ? { isTelephone: devices[n] < 0.4, hasWifi: radios[n] < 0.7 } : {};
     const port = nat === "usual" && !kind.isTelephone && ports-- > 0 ? 7400 : undefined;
     // Whoever leaves is followed by a viewer of the same kind in another home.
     for (let from = starts[n] * arrival; from + 5 < seconds;) {

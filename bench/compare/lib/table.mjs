@@ -23,7 +23,8 @@ const COLUMNS = {
 export function cell(numbers, digits) {
   const [least, middle, most] = [quantile(numbers, 0), median(numbers), quantile(numbers, 1)];
   if (middle === undefined) return "–";
-  const text = (number) => number.toFixed(digits);
+  // A small negative number would be rounded to "-0.0".
+  const text = (number) => number.toFixed(digits).replace(/^-(?=[0.]+$)/, "");
   return text(least) === text(most)
     ? text(middle)
     : `${text(middle)} (${text(least)}–${text(most)})`;
