@@ -25,6 +25,14 @@ export function printedBySetup(printed) {
   };
 }
 
+/** Opens a line. That of an earlier machine can outlast it for a while, and would get the subnet's packets. */
+async function openLine(stage, subnet) {
+  await run(`ip address flush to ${subnet}.1/32`);
+  const line = await Line.make(stage.directory, subnet);
+  stage.lines.push(line);
+  return line;
+}
+
 export class Machine {
   /** Makes a machine for a scene. If the scene fails, it prints the machine's journal. */
   static async use(stage, say, scene) {
@@ -39,8 +47,7 @@ export class Machine {
     const root = await mkdtemp(`${stage.directory}/machine-`);
     // Each machine has its own authority, which its browsers find in their home directory.
     const home = await mkdtemp(`${stage.directory}/home-`);
-    const line = await Line.make(stage.directory, SUBNET);
-    stage.lines.push(line);
+    const line = await openLine(stage, SUBNET);
     const machine = Object.assign(new Machine(), { stage, root, home, line });
     await chmod(root, 0o755);
     await run(
@@ -127,8 +134,7 @@ export class Machine {
   /** Starts a browser in another network, which knows the machine's name and trusts its authority. */
   async browser() {
     const { stage } = this;
-    const line = await Line.make(stage.directory, `10.75.${stage.lines.length}`);
-    stage.lines.push(line);
+    const line = await openLine(stage, `10.75.${stage.lines.length}`);
     return stage.launch({
       line,
       mdns: true,
