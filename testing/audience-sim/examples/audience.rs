@@ -96,8 +96,8 @@ fn main() -> std::io::Result<()> {
             let count = if no_controls { 1 } else { 2 + usize::from(scene.has_small_origin()) };
             for (name, delivery) in &DELIVERIES[if unlimited { 2..3 } else { 0..count }] {
                 let figures = scene.run_all(&seeds, *delivery);
-                let cells = COLUMNS.map(|(_, digits, of)| format!("{:.digits$}", of(&figures)));
-                let cells = cells.join(" | ").replace("NaN", "–");
+                let cells = COLUMNS.map(|(_, digits, of)| cell(of(&figures), digits));
+                let cells = cells.join(" | ");
                 let share =
                     consent.map(|percent| format!(", {percent}% share")).unwrap_or_default();
                 writeln!(out, "| {}{share} | {name} | {cells} |", scene.name)?;
@@ -105,6 +105,15 @@ fn main() -> std::io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Rounds a figure. Zero has no sign, and a figure that does not apply is a dash.
+fn cell(value: f64, digits: usize) -> String {
+    if value.is_nan() {
+        return "–".to_owned();
+    }
+    let zero = format!("{:.digits$}", 0.0);
+    if format!("{:.digits$}", value.abs()) == zero { zero } else { format!("{value:.digits$}") }
 }
 
 /// A column's title, its decimal places, and its value.

@@ -42,7 +42,8 @@ impl Chart {
 
     fn axes(&self, out: &mut Formatter<'_>) -> fmt::Result {
         for step in (0..=5).map(f64::from) {
-            let (viewers, load) = (step * self.tick(), step * self.budget / 4.0);
+            let viewers = step * self.tick();
+            let load = step * self.budget / 4.0;
             let y = self.y(load);
             writeln!(out, r##"<path d="M{LEFT} {y}H{RIGHT}" stroke="#e4e4e4"/>"##)?;
             text(out, (LEFT - 8.0, y + 4.0), "end", &format!("{load:.0}"))?;
@@ -55,7 +56,8 @@ impl Chart {
 
     /// Draws the budget, and the load without Espalier, which is one copy for each viewer.
     fn guides(&self, out: &mut Formatter<'_>) -> fmt::Result {
-        let (y, x) = (self.y(self.budget), self.x(HEIGHT * self.budget / self.stream));
+        let y = self.y(self.budget);
+        let x = self.x(HEIGHT * self.budget / self.stream);
         let path = format!("M{LEFT} {y}H{RIGHT}M{LEFT} {BOTTOM}L{x} {TOP}");
         writeln!(out, r##"<path d="{path}" stroke="#222" stroke-dasharray="5 4"/>"##)?;
         text(out, (RIGHT, y - 6.0), "end", "Budget")?;
@@ -68,7 +70,8 @@ impl Chart {
         let colour = COLOURS[usize::from(place) % COLOURS.len()];
         let points = line.points.iter().map(|it| format!("L{} {}", self.x(it.0), self.y(it.1)));
         let path = format!("M{LEFT} {BOTTOM}{}", points.collect::<String>());
-        let (x, y) = (self.x(viewers), self.y(load));
+        let x = self.x(viewers);
+        let y = self.y(load);
         let legend = (RIGHT - 250.0, BOTTOM - 72.0 + 19.0 * f64::from(place));
         writeln!(out, r#"<g fill="{colour}">"#)?;
         writeln!(out, r#"<path d="{path}" fill="none" stroke="{colour}" stroke-width="2"/>"#)?;

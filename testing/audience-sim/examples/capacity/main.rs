@@ -42,7 +42,8 @@ fn main() -> std::io::Result<()> {
         let scene = website.with_wider_uplink().with_consent(consent);
         let carried = grow(&scene, &(1..seeds + 1))?;
         if let Some((viewers, figures)) = carried.last() {
-            let (load, peak) = (figures.load(), figures.peak_load_percent);
+            let load = figures.load();
+            let peak = figures.peak_load_percent;
             let stalled = figures.stalled_percent();
             rows += &format!("| {consent} | {viewers} | {load:.0} | {peak} | {stalled:.2} |\n");
         }
@@ -64,7 +65,8 @@ fn grow(scene: &Scene, seeds: &Range<u64>) -> std::io::Result<Vec<(usize, Figure
     let mut viewers = 2;
     loop {
         let figures = scene.with_homes(viewers).run_all(seeds, Delivery::Espalier);
-        let (load, waiting) = (figures.load(), figures.waiting());
+        let load = figures.load();
+        let waiting = figures.waiting();
         writeln!(std::io::stderr(), "{viewers} viewers: {load:.0} Mbit/s, {waiting:.1} waiting")?;
         if waiting > WAITING * viewers as f64 {
             return Ok(carried);

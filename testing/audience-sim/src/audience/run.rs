@@ -77,7 +77,8 @@ impl Scene {
             figures: Figures::default(),
         };
         let before = run.until(self.steady);
-        let (received, waited) = (run.office_bytes(), run.figures.waited);
+        let received = run.office_bytes();
+        let waited = run.figures.waited;
         let after = run.until(self.seconds);
         let one_copy = self.stream_bps() * (self.seconds - self.steady) / 8;
         let offices = received.into_iter().zip(run.office_bytes());

@@ -48,7 +48,8 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
     };
     let mut measured = options.comparison.in_turn(node).await?;
     let bare = async || {
-        let (program, directory) = (std::env::current_exe()?, tempfile::tempdir()?);
+        let program = std::env::current_exe()?;
+        let directory = tempfile::tempdir()?;
         let mut bare = Process::start("bare", &program, ["bare-server"], directory.path())?;
         measure(&mut bare, "none", options).await
     };
