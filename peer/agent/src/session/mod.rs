@@ -159,6 +159,7 @@ impl Session {
         let started = Instant::now();
         let mut backoff = Backoff::reconnecting();
         let (mut is_attached, mut previous) = (false, None);
+        let mut has_failed = false;
         loop {
             let (opened, begun) = (self.open().await, Instant::now());
             // The new node ends the session at the old one.
@@ -181,6 +182,14 @@ impl Session {
             let problem = match outcome {
                 Outcome::Moving => continue,
                 Outcome::Lost(problem) => problem,
+                Outcome::End(SessionEnd::Refused { code: Code::AlreadyExists, message })
+                    if has_failed =>
+                {
+                    // A node has accepted an earlier attempt, but the Welcome with the ticket did
+                    // not arrive. The id is free again when that session's grace period is over.
+                    self.attached_once = true;
+                    message
+                }
                 Outcome::End(end @ SessionEnd::Refused { .. }) if !self.accepts_refusal() => {
                     // A node that was restarted without its data cannot read the ticket. The next
                     // attempt uses only the token.
@@ -190,6 +199,7 @@ impl Session {
                 }
                 Outcome::End(end) => return end,
             };
+            has_failed = true;
             if begun.elapsed() < RENEWED_AFTER && std::mem::take(&mut is_attached) {
                 tracing::info!(problem, "session lost; the peer continues without it");
                 drop(self.events.send(SessionEvent::Detached).await);

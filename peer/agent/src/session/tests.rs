@@ -313,6 +313,33 @@ async fn a_node_that_cannot_read_the_ticket_gets_the_token_alone() {
 }
 
 #[tokio::test]
+async fn a_peer_that_missed_its_first_welcome_waits_until_its_id_is_free() {
+    let mut node = Node::start(any_port()).await;
+    let mut peer = Peer::start(node.address, "good", DEADLINE);
+    peer.opening(Held::default()).await;
+    drop(node.attachment().await);
+    for _ in 0..2 {
+        peer.opening(Held::default()).await;
+        let attachment = node.attachment().await;
+        attachment.to_peer.send(Err(Status::already_exists("in use"))).await.unwrap();
+    }
+    peer.opening(Held::default()).await;
+    let mut attachment = node.attachment().await;
+    attachment.open_and_welcome(b"ticket").await;
+    assert!(matches!(peer.event().await, SessionEvent::Welcomed(_)));
+}
+
+#[tokio::test]
+async fn an_id_that_is_in_use_at_the_first_attempt_ends_the_session() {
+    let mut node = Node::start(any_port()).await;
+    let mut peer = Peer::start(node.address, "good", DEADLINE);
+    peer.opening(Held::default()).await;
+    let attachment = node.attachment().await;
+    attachment.to_peer.send(Err(Status::already_exists("in use"))).await.unwrap();
+    assert!(matches!(peer.end().await, SessionEnd::Refused { code: Code::AlreadyExists, .. }));
+}
+
+#[tokio::test]
 async fn a_restarted_node_is_used_again() {
     let mut node = Node::start(any_port()).await;
     let address = node.address;
