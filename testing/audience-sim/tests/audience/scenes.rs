@@ -4,6 +4,7 @@
 //! keeps a case that once failed.
 
 use std::ops::RangeInclusive;
+use std::thread;
 use std::time::Duration;
 
 use espalier_peer_network::audience::{Delivery, Figures, Scene, scenes};
@@ -203,8 +204,12 @@ fn a_viewer_in_an_office_stays_in_the_tree_after_a_very_late_ping() {
 #[test]
 fn homes_and_offices_share_with_tokens_and_as_guests() {
     for (name, seeds, least) in [("homes", 12, 70.0), ("office", 2, 95.0)] {
-        let [tokens, guests] = [scene(name), scene(name).public(0, None)]
-            .map(|scene| compare_seeds(scene, 1..=seeds).0.offload());
+        let offload = |scene| compare_seeds(scene, 1..=seeds).0.offload();
+        // Each audience takes minutes, so they run at the same time.
+        let (tokens, guests) = thread::scope(|scope| {
+            let guests = scope.spawn(|| offload(scene(name).public(0, None)));
+            (offload(scene(name)), guests.join().unwrap())
+        });
         // A few seeds differ by more than the mean of many does.
         assert!(tokens >= least && guests > tokens - 3.0, "{name}: {guests}, {tokens}");
     }
