@@ -7,6 +7,8 @@ from PyQt5 import QtCore, QtWebEngineWidgets, QtWidgets
 url, expression = sys.argv[1:]
 app = QtWidgets.QApplication(["tv"])
 view = QtWebEngineWidgets.QWebEngineView()
+# Chromium 87 logs nothing if it cannot load a page.
+view.loadFinished.connect(lambda is_loaded: print(f"LOADED={is_loaded}", flush=True))
 view.load(QtCore.QUrl(url))
 view.show()
 
