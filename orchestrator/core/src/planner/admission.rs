@@ -177,11 +177,11 @@ impl Forest {
         self.admission.seeded_at = self.now;
     }
 
-    /// A newcomer keeps its first decision while it starts.
+    /// A newcomer that has found the origin full does without it while it starts. One that has found its
+    /// office full does not, because that connection may only have lacked a measurement.
     fn review_access(&mut self, peer: PeerRef, is_origin_full: bool) {
         let is_new = self.now < self[peer].joined_at + START;
-        let is_closed = self[peer].mesh.access == CdnAccess::Closed;
-        self.set_access(peer, is_origin_full || is_new && is_closed);
+        self.set_access(peer, is_origin_full || is_new && self[peer].mesh.spares_origin);
     }
 
     fn set_access(&mut self, peer: PeerRef, is_origin_full: bool) {
@@ -199,6 +199,7 @@ impl Forest {
         } else {
             CdnAccess::Closed
         };
+        self[peer].mesh.spares_origin = is_origin_full && access == CdnAccess::Closed;
         if core::mem::replace(&mut self[peer].mesh.access, access) != access {
             self.mesh_changed(peer);
         }

@@ -34,6 +34,8 @@ pub(crate) struct Member {
     /// Whether its program supports the mesh; `None` before its first report.
     pub(super) pulls: Option<bool>,
     pub(super) access: CdnAccess,
+    /// Whether the CDN is closed to it because the origin is full, and not only its office's connection.
+    pub(super) spares_origin: bool,
     /// Whether it may use what the seeds leave of a full origin, because its buffer is low.
     pub(super) refills: bool,
     /// Whether it was last told to serve all its neighbours.

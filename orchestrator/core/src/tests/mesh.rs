@@ -126,6 +126,41 @@ fn an_office_is_closed_only_if_its_connection_is_too_small() {
     }
 }
 
+/// Returns an office whose viewers have all arrived before any of them has measured its connection.
+fn new_office(allowance_bps: Option<u64>) -> World {
+    let mut world = World::empty(with_known_uploads(&PolicyDraft::default()));
+    world.profile = |_| PeerProfile {
+        locality: Locality { lan: 1, ..Locality::default() },
+        ..PeerProfile::default()
+    };
+    world.event(CellEvent::Allowance { bps: allowance_bps });
+    world.event(CellEvent::TracksChanged { tracks: vec![info(0, 2 * MBIT)] });
+    world.join(1, Contributor, 20 * MBIT);
+    let report = PeerReport { pulls: true, ..PeerReport::default() };
+    world.event(CellEvent::Report { peer: peer(1), report });
+    (2..=VIEWERS).for_each(|id| world.join(id, Contributor, 20 * MBIT));
+    world
+}
+
+#[test]
+fn newcomers_in_an_office_may_use_the_cdn_as_soon_as_the_connection_proves_fast_enough() {
+    for (measured, is_closed) in [(0, true), (6 * MBIT, true), (100 * MBIT, false)] {
+        let mut world = new_office(None);
+        assert_eq!(mesh(&world, VIEWERS).cdn, CdnAccess::Closed);
+        report(&mut world, 1, |id, _, it| it.cdn_bps = if id == 1 { measured } else { 0 });
+        assert_eq!(mesh(&world, VIEWERS).cdn == CdnAccess::Closed, is_closed, "{measured}");
+    }
+}
+
+#[test]
+fn newcomers_in_a_fast_office_still_start_without_an_origin_that_was_full() {
+    let mut world = new_office(Some(6 * MBIT));
+    report(&mut world, 1, |_, _, it| it.cdn_bps = 100 * MBIT);
+    assert_eq!(mesh(&world, VIEWERS).cdn, CdnAccess::Closed);
+    report(&mut world, 5, |_, _, it| it.cdn_bps = 100 * MBIT);
+    assert_eq!(mesh(&world, VIEWERS).cdn, CdnAccess::Open);
+}
+
 #[test]
 fn a_viewer_behind_live_is_supplied_by_those_who_have_its_position() {
     let mut world = audience(None);
