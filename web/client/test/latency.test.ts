@@ -49,8 +49,6 @@ async function reported(more: Partial<EspalierOptions>): Promise<number[]> {
   vi.stubGlobal("document", new EventTarget());
   vi.stubGlobal("RTCPeerConnection", Connection);
   vi.stubGlobal("reportError", () => undefined);
-  // Node.js 20 has none.
-  vi.stubGlobal("navigator", { userAgent: "" });
   vi.stubGlobal("fetch", (uri: string, { body }: { body: Uint8Array }) =>
     Promise.resolve(
       new Response(

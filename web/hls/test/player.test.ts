@@ -215,8 +215,6 @@ test.each([undefined, true, false])("with lowLatencyMode %s, parts are used or n
 test("the viewer's latency is the one that hls.js measures", () => {
   vi.restoreAllMocks();
   vi.stubGlobal("document", new EventTarget());
-  // Node.js 20 has none.
-  vi.stubGlobal("navigator", { userAgent: "" });
   vi.stubGlobal("RTCPeerConnection", Connection);
   vi.stubGlobal("fetch", () => new Promise(() => undefined));
   const player = new EspalierPlayer({ ...OPTIONS, endpoints: ["https://node.example"] });

@@ -91,7 +91,7 @@ export function showControls(
 function showMenu(id: string, menu: Menu | undefined, least: number, none?: string): void {
   const list = get(id) as HTMLSelectElement;
   reveal(id, menu !== undefined && menu.labels.length >= least);
-  list.parentElement?.toggleAttribute("hidden", list.hidden);
+  list.parentElement?.toggleAttribute("hidden", list.hidden !== false);
   if (!menu) return;
   list.onchange = () => menu.select(Number(list.value));
   // Any change would disturb a menu that is open.

@@ -7,9 +7,9 @@ const TRACKER = fileURLToPath(new URL("tracker.mjs", import.meta.url));
 
 export const variants = {
   /** The latency of plain hls.js, with the tightest setting that makes sense for it. */
-  near: { hls: { liveSyncDurationCount: 3 }, core: { highDemandTimeWindow: 2 } },
-  /** The settings of PeerTube's player for live streams. */
-  live: { hls: { liveSyncDurationCount: 5 }, core: { highDemandTimeWindow: 4 } },
+  near: { hls: { liveSyncDurationCount: 3 }, core: { urgentBufferThreshold: 2 } },
+  /** The latency of PeerTube's player for live streams. */
+  live: { hls: { liveSyncDurationCount: 5 }, core: {} },
   /** The default settings, which play a whole playlist behind live. */
   shipped: { hls: {}, core: {} },
 };

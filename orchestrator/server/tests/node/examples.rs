@@ -48,7 +48,7 @@ async fn the_client_in_python_works() {
 
 #[tokio::test]
 async fn the_client_in_node_js_works() {
-    let own = workspace().join("target/tools/bin/node");
+    let own = workspace().join("target/nodejs/bin/node");
     let program = if own.exists() { own } else { PathBuf::from("node") };
     let mut client = Command::new(program);
     client

@@ -91,7 +91,7 @@ export async function* stream<I extends DescMessage, O extends DescMessage>(
     throw new CallError(
       `the node answers with ${response.status}${isOther ? `: is ${endpoint} a node's URL?` : ""}`,
     );
-  let end: Headers | undefined = response.headers.has("grpc-status") ? response.headers : undefined;
+  let end = response.headers.has("grpc-status") ? response.headers : undefined;
   // The body is read to its end, because the browser closes the connection of an incomplete one.
   for await (const { flags, data } of frames(response.body)) {
     if (flags & COMPRESSED) throw new CallError("the node sent a compressed message");
