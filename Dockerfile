@@ -3,7 +3,7 @@
 #     docker build --tag localhost/espalier:0.6.0 .
 #
 # No container engine has built this file yet.
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /src
 COPY . .
 RUN cargo xtask image-root && chmod -R u=rwX,go=rX target/image/root

@@ -1,3 +1,5 @@
 //! Cargo only resolves a package's build dependencies if the package has a build script.
 
+use syn as _;
+
 fn main() {}

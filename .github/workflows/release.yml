@@ -25,15 +25,15 @@ jobs:
           # `dist` also makes the npm packages and the container image.
           - name: linux-x86-64
             runner: ubuntu-24.04
-            container: rust:1.95-bookworm
+            container: rust:1.100-bookworm
             task: dist
           - name: linux-arm64
             runner: ubuntu-24.04-arm
-            container: rust:1.95-bookworm
+            container: rust:1.100-bookworm
             task: dist
           - name: peer-windows-x86-64
             runner: ubuntu-24.04
-            container: rust:1.95-bookworm
+            container: rust:1.100-bookworm
             task: dist-peer x86_64-pc-windows-gnu
           - name: peer-macos-arm64
             runner: macos-15
@@ -50,7 +50,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - if: ${{ !matrix.container }}
-        run: rustup toolchain install 1.95 --profile minimal --no-self-update && rustup default 1.95
+        run: rustup toolchain install 1.100 --profile minimal --no-self-update && rustup default 1.100
       - if: matrix.task == 'dist-android'
         uses: actions/setup-java@v5
         with:

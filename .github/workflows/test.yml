@@ -24,7 +24,7 @@ jobs:
     timeout-minutes: 90
     # The xtask installs Debian's browsers, and the tests create network namespaces.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --shm-size=2g
     steps:
       - uses: actions/checkout@v5
@@ -32,7 +32,7 @@ jobs:
 
   advisories:
     runs-on: ubuntu-24.04
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v5
       - run: cargo xtask advisories

@@ -30,6 +30,8 @@ mod token;
 mod topology;
 mod webhook;
 
+use espalier_unified_dependencies as _;
+
 pub use command::Args;
 
 use command::Command;

@@ -1,5 +1,5 @@
 //! Code that all Espalier programs share: exit codes, logging, shutdown signals, command-line
-//! values, addresses and counts by network.
+//! values, HTTP clients, addresses and counts by network.
 //!
 //! The `main` function of a program is a single call of [`run`]. It parses the arguments, sets up
 //! logging, runs the program on a tokio runtime, and turns a [`Failure`] into a message and an
@@ -20,6 +20,7 @@ mod exit;
 mod failure;
 mod header;
 mod help;
+mod http_client;
 mod logging;
 mod network_counts;
 mod plain;
@@ -36,6 +37,7 @@ pub use duration::{ParseDurationError, format_duration, parse_duration};
 pub use exit::ExitCode;
 pub use failure::{Failure, OrFail, SELF_SIGNED_ADVICE};
 pub use header::{HeaderError, header_lines};
+pub use http_client::{authorities, choose_cryptography, http_client, local_http_client};
 pub use logging::{LogArgs, LogFormat, silence_terminal_logs};
 pub use network_counts::{Counted, NetworkCounts, network_of};
 pub use plain::{has_invisible, lines, one_line};

@@ -213,14 +213,14 @@ mod tests {
     #[test]
     fn a_profile_is_small_in_a_record_and_in_memory() {
         assert!(core::mem::size_of::<PeerProfile>() <= 32);
-        let bytes = postcard::to_allocvec(&PeerProfile::default()).unwrap();
+        let bytes = postcard::to_vec(&PeerProfile::default()).unwrap();
         assert_eq!(bytes.len(), 16);
     }
 
     #[test]
     fn the_bytes_of_format_5_never_change() {
         let profile = PeerProfile { on_battery: true, can_spare: true, ..PeerProfile::default() };
-        let bytes = postcard::to_allocvec(&PeerProfile { accepts_tcp: true, ..profile }).unwrap();
+        let bytes = postcard::to_vec(&PeerProfile { accepts_tcp: true, ..profile }).unwrap();
         assert_eq!(bytes, [0, 0, 3, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
         assert_eq!(postcard::from_bytes(&bytes), Ok(profile));
     }

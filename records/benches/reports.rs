@@ -21,7 +21,7 @@ use espalier_records::{
 use espalier_settings::Experiment;
 use espalier_settings::times::{DAY, HOUR, MINUTE, rfc3339};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 /// 2026-03-01, 00:00 UTC.
 const START: i64 = 20_513 * DAY;

@@ -15,7 +15,7 @@ use espalier_diagnosis::Tally;
 use espalier_proto::v1::Measurement;
 use espalier_settings::Experiment;
 use espalier_settings::times::{DAY, HOUR, floor};
-use hmac::{Hmac, Mac as _};
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
 
 use crate::archive::{Archive as _, Listing, Wanted};

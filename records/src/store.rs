@@ -16,7 +16,7 @@ use object_store::aws::AmazonS3Builder;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
-use object_store::{ObjectStore, ObjectStoreExt as _, RetryConfig};
+use object_store::{Certificate, ClientOptions, ObjectStore, ObjectStoreExt as _, RetryConfig};
 
 use crate::file_name::{FileName, hour_path};
 use crate::rows::Table;
@@ -115,7 +115,7 @@ impl Store {
                     ..RetryConfig::default()
                 };
                 let mut bucket =
-                    AmazonS3Builder::from_env().with_bucket_name(name).with_retry(retry);
+                    configured_by_environment()?.with_bucket_name(name).with_retry(retry);
                 if options
                     .iter()
                     .any(|(key, url)| key.contains("endpoint") && url.starts_with("http://"))
@@ -257,4 +257,24 @@ fn write_durably(
     fs::create_dir_all(folder)?;
     fs::rename(partial, &path)?;
     File::open(folder)?.sync_all()
+}
+
+/// Begins a bucket with the `AWS_` variables, and with the authorities of all other HTTP clients.
+fn configured_by_environment() -> Result<AmazonS3Builder, StoreError> {
+    espalier_process::choose_cryptography();
+    let mut client = ClientOptions::new().with_no_system_certificates(true);
+    for authority in espalier_process::authorities() {
+        client = client.with_root_certificate(Certificate::from_der(&authority)?);
+    }
+    // `AmazonS3Builder::from_env` is of no use here: the client's options would replace what it has read.
+    let mut bucket = AmazonS3Builder::new().with_client_options(client);
+    for (name, value) in std::env::vars_os() {
+        if let (Some(name), Some(value)) = (name.to_str(), value.to_str())
+            && name.starts_with("AWS_")
+            && let Ok(key) = name.to_ascii_lowercase().parse()
+        {
+            bucket = bucket.with_config(key, value);
+        }
+    }
+    Ok(bucket)
 }

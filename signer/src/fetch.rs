@@ -126,7 +126,7 @@ impl OriginClient {
         let guard = Guard::new(rules);
         let mut headers = HeaderMap::new();
         headers.insert(PEER_ID, HeaderValue::from_static("signer"));
-        let client = Client::builder()
+        let client = espalier_process::http_client()
             .default_headers(headers)
             .user_agent(concat!("espalier-signer/", env!("CARGO_PKG_VERSION")))
             .connect_timeout(CONNECT_TIMEOUT)

@@ -61,6 +61,8 @@ mod watcher;
 mod watcher_tests;
 mod window;
 
+use espalier_unified_dependencies as _;
+
 pub use convert::{FeedMessageError, from_message};
 pub use credentials::{BadHeaders, Origin, OriginHeaders, is_same_origin};
 pub use feed::{FeedError, FeedEvent, StatementFeed, Subscription};

@@ -3,8 +3,8 @@
 use core::time::Duration;
 use std::time::SystemTime;
 
-use rand::TryRngCore as _;
-use rand::rngs::OsRng;
+use rand::TryRng as _;
+use rand::rngs::SysRng;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
@@ -63,12 +63,12 @@ impl Claims {
         let issued_at =
             now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or(Duration::ZERO).as_secs();
         let mut id = [0; 16];
-        OsRng.try_fill_bytes(&mut id).expect("invariant: the operating system gives random bytes");
+        SysRng.try_fill_bytes(&mut id).expect("invariant: the operating system gives random bytes");
         Self {
             channel: channel.into(),
             expires_at: issued_at.saturating_add(ttl.as_secs()),
             issued_at,
-            id: hexadecimal(&id),
+            id: hex::encode(id),
             relay: false,
             channel_created: None,
             keys: Vec::new(),
@@ -138,10 +138,6 @@ fn missing(claim: &'static str) -> VerifyError {
 
 fn wrong(claim: &'static str, problem: &'static str) -> VerifyError {
     VerifyError::Claim { claim, problem }
-}
-
-pub(crate) fn hexadecimal(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Returns whether `text` has the form of a key's thumbprint: 64 lower-case hexadecimal digits.

@@ -8,8 +8,8 @@ use core::fmt;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use rand::TryRngCore as _;
-use rand::rngs::OsRng;
+use rand::TryRng as _;
+use rand::rngs::SysRng;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
@@ -110,7 +110,7 @@ impl fmt::Debug for ClusterKey {
 
 fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
-    OsRng.try_fill_bytes(&mut bytes).expect("invariant: the operating system gives random bytes");
+    SysRng.try_fill_bytes(&mut bytes).expect("invariant: the operating system gives random bytes");
     bytes
 }
 

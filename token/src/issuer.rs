@@ -67,7 +67,8 @@ impl IssuerKey {
     /// When the secret is shorter.
     pub fn from_secret(secret: &[u8]) -> Result<Self, KeyError> {
         check_secret(secret)?;
-        Ok(Self { algorithm: Algorithm::HS256, key: EncodingKey::from_secret(secret) })
+        let key = EncodingKey::from_secret(secret).expect("invariant: the secret is not empty");
+        Ok(Self { algorithm: Algorithm::HS256, key })
     }
 }
 

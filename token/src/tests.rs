@@ -104,10 +104,17 @@ fn time_audience_and_form_are_checked() {
     let sign = |body: &str| {
         use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
         let body: serde_json::Value = serde_json::from_str(body).unwrap();
-        encode(&Header::new(Algorithm::HS256), &body, &EncodingKey::from_secret(SECRET)).unwrap()
+        encode(&Header::new(Algorithm::HS256), &body, &EncodingKey::from_secret(SECRET).unwrap())
+            .unwrap()
     };
     let exp = claims(Duration::from_secs(60)).expires_at;
     let table = [
+        (format!(r#"{{"aud":[],"channel":"news","exp":{exp}}}"#), VerifyError::WrongAudience),
+        (format!(r#"{{"aud":["x"],"channel":"news","exp":{exp}}}"#), VerifyError::WrongAudience),
+        (
+            format!(r#"{{"aud":["espalier",1],"channel":"news","exp":{exp}}}"#),
+            VerifyError::Claim { claim: "aud", problem: "is missing or cannot be read" },
+        ),
         (format!(r#"{{"aud":"other","channel":"news","exp":{exp}}}"#), VerifyError::WrongAudience),
         (
             format!(r#"{{"channel":"news","exp":{exp}}}"#),

@@ -8,11 +8,11 @@ use std::time::SystemTime;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::errors::ErrorKind;
-use jsonwebtoken::{Algorithm, DecodingKey, Validation, crypto};
+use jsonwebtoken::{Algorithm, DecodingKey, crypto};
 use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
 
-use crate::claims::{AUDIENCE, Claims, hexadecimal};
+use crate::claims::{AUDIENCE, Claims};
 use crate::issuer::{KeyError, check_secret, read, trim_line_break};
 
 /// Maximum length of a token, in bytes. Longer tokens are refused without parsing them.
@@ -57,7 +57,7 @@ impl VerifierKey {
         // The length of an uncompressed P-256 point: the byte 0x04 and two coordinates of 32 bytes.
         let ec = || DecodingKey::from_ec_pem(pem).map(|key| (Algorithm::ES256, key, 65));
         let (algorithm, key, length) = ed.or_else(|_| ec()).map_err(|_| KeyError::NotAPublicKey)?;
-        if key.as_bytes().len() != length {
+        if !key.try_get_as_bytes().is_ok_and(|bytes| bytes.len() == length) {
             return Err(KeyError::NotAPublicKey);
         }
         Ok(Self { algorithm, key })
@@ -76,7 +76,8 @@ impl VerifierKey {
     /// When the secret is shorter.
     pub fn from_secret(secret: &[u8]) -> Result<Self, KeyError> {
         check_secret(secret)?;
-        Ok(Self { algorithm: Algorithm::HS256, key: DecodingKey::from_secret(secret) })
+        let key = DecodingKey::from_secret(secret).expect("invariant: the secret is not empty");
+        Ok(Self { algorithm: Algorithm::HS256, key })
     }
 }
 
@@ -124,6 +125,7 @@ pub fn verify_late(
         // about the token itself, so it is final.
         .find(|result| !matches!(result, Err(VerifyError::UnknownSigner)))
         .unwrap_or(Err(VerifyError::UnknownSigner))?;
+    check_audience(&claims)?;
     check_times(&claims, now, grace)?;
     let mut claims = Claims::read(&claims)?;
     if claims.id.is_empty() {
@@ -132,7 +134,21 @@ pub fn verify_late(
     Ok(claims)
 }
 
-/// Compares `exp` and `nbf` with `now`. The library can only compare them with the system's clock.
+/// Checks that `aud` is our audience, or a list that contains it.
+fn check_audience(claims: &Map<String, Value>) -> Result<(), VerifyError> {
+    let audiences = match claims.get("aud") {
+        Some(Value::Array(list)) => list.iter().map(Value::as_str).collect(),
+        single => single.and_then(Value::as_str).map(|name| vec![name]),
+    };
+    let is_ours = audiences.ok_or_else(|| missing("aud"))?.contains(&AUDIENCE);
+    if is_ours { Ok(()) } else { Err(VerifyError::WrongAudience) }
+}
+
+fn missing(claim: &'static str) -> VerifyError {
+    VerifyError::Claim { claim, problem: "is missing or cannot be read" }
+}
+
+/// Compares `exp` and `nbf` with `now`. A token must have `exp`.
 fn check_times(
     claims: &Map<String, Value>,
     now: SystemTime,
@@ -142,15 +158,13 @@ fn check_times(
     // The leeway also applies to `nbf`. That is safe, because callers only grant a grace period to
     // tokens that were valid earlier.
     let leeway = CLOCK_SKEW.saturating_add(grace).as_secs_f64();
-    let time = |claim| {
-        let problem = "cannot be read";
-        let read = |value: &Value| value.as_f64().ok_or(VerifyError::Claim { claim, problem });
-        claims.get(claim).map(read).transpose()
-    };
-    if time("exp")?.is_some_and(|expires| expires < now - leeway) {
+    let expires = claims.get("exp").and_then(Value::as_f64).ok_or_else(|| missing("exp"))?;
+    if expires < now - leeway {
         return Err(VerifyError::Expired);
     }
-    if time("nbf")?.is_some_and(|begins| begins > now + leeway) {
+    let unreadable = VerifyError::Claim { claim: "nbf", problem: "cannot be read" };
+    let begins = claims.get("nbf").map(|value| value.as_f64().ok_or(unreadable)).transpose()?;
+    if begins.is_some_and(|begins| begins > now + leeway) {
         return Err(VerifyError::NotYetValid);
     }
     Ok(())
@@ -166,9 +180,7 @@ pub fn named_by(token: &str) -> Option<(String, String)> {
     else {
         return None;
     };
-    let claims = URL_SAFE_NO_PAD.decode(claims).ok()?;
-    let claims: Map<String, Value> = serde_json::from_slice(&claims).ok()?;
-    let mut claims = Claims::read(&claims).ok()?;
+    let mut claims = Claims::read(&object_in(claims)?).ok()?;
     if claims.id.is_empty() {
         claims.id = id_of(token);
     }
@@ -179,11 +191,7 @@ pub fn named_by(token: &str) -> Option<(String, String)> {
 /// extensions that a verifier must support (RFC 7515, section 4.1.11), and this one supports none.
 fn algorithm_of(token: &str) -> Result<Algorithm, VerifyError> {
     let header = token.split('.').next().unwrap_or_default();
-    let header = URL_SAFE_NO_PAD
-        .decode(header)
-        .ok()
-        .and_then(|json| serde_json::from_slice::<Map<String, Value>>(&json).ok())
-        .ok_or(VerifyError::Malformed)?;
+    let header = object_in(header).ok_or(VerifyError::Malformed)?;
     if header.contains_key("crit") {
         return Err(VerifyError::UnknownExtension);
     }
@@ -197,31 +205,24 @@ fn algorithm_of(token: &str) -> Result<Algorithm, VerifyError> {
 
 /// Returns the id of a token without `jti`.
 fn id_of(token: &str) -> String {
-    hexadecimal(&Sha256::digest(token)[..16])
+    hex::encode(&Sha256::digest(token)[..16])
 }
 
+/// Checks the signature, and returns the claims. The library's `decode` cannot be used, because it does not
+/// know all names of the algorithms.
 fn verify_with(key: &VerifierKey, token: &str) -> Result<Map<String, Value>, VerifyError> {
-    let mut validation = Validation::new(key.algorithm);
-    validation.validate_exp = false;
-    validation.set_audience(&[AUDIENCE]);
-    validation.set_required_spec_claims(&["exp", "aud"]);
     let (message, signature) = token.rsplit_once('.').ok_or(VerifyError::Malformed)?;
     let (_, claims) = message.split_once('.').ok_or(VerifyError::Malformed)?;
     match crypto::verify(signature, message.as_bytes(), &key.key, key.algorithm) {
-        Ok(true) => {}
-        Ok(false) => return Err(VerifyError::UnknownSigner),
-        Err(error) => return Err(error_of(&error)),
-    }
-    // `decode` does not know all names of the algorithms. So it gets a header of its own, and only
-    // checks the claims.
-    #[expect(deprecated, reason = "the signature has been verified above")]
-    validation.insecure_disable_signature_validation();
-    let header = serde_json::json!({ "alg": key.algorithm }).to_string();
-    let checked = format!("{}.{claims}.", URL_SAFE_NO_PAD.encode(header));
-    match jsonwebtoken::decode::<Map<String, Value>>(checked, &key.key, &validation) {
-        Ok(data) => Ok(data.claims),
+        Ok(true) => object_in(claims).ok_or(VerifyError::Malformed),
+        Ok(false) => Err(VerifyError::UnknownSigner),
         Err(error) => Err(error_of(&error)),
     }
+}
+
+/// Decodes the header or the claims of a token.
+fn object_in(part: &str) -> Option<Map<String, Value>> {
+    serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).ok()?).ok()
 }
 
 /// The reason why a token was refused. It never contains the token.
@@ -259,15 +260,6 @@ pub enum VerifyError {
 fn error_of(error: &jsonwebtoken::errors::Error) -> VerifyError {
     match error.kind() {
         ErrorKind::InvalidSignature | ErrorKind::InvalidAlgorithm => VerifyError::UnknownSigner,
-        ErrorKind::InvalidAudience => VerifyError::WrongAudience,
-        ErrorKind::MissingRequiredClaim(claim) => VerifyError::Claim {
-            claim: if claim == "aud" { "aud" } else { "exp" },
-            problem: "is missing or cannot be read",
-        },
-        ErrorKind::InvalidClaimFormat(claim) => VerifyError::Claim {
-            claim: if claim == "aud" { "aud" } else { "exp" },
-            problem: "cannot be read",
-        },
         _ => VerifyError::Malformed,
     }
 }

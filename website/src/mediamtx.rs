@@ -83,7 +83,7 @@ paths:
 
     /// The passphrase makes the path change with the key, which disconnects whoever uses the old one.
     fn path(&self, stream: &Stream, path: &str, separator: char) -> String {
-        let phrase = format!("key{:.16x}", Sha256::digest(&stream.key));
+        let phrase = format!("key{}", hex::encode(&Sha256::digest(&stream.key)[..8]));
         // The node removes what it has taken. This limits what piles up while it is down.
         let kept = if stream.is_recorded && self.spool.is_some() { "6h" } else { "1m" };
         let spool = self.spool();

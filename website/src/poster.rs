@@ -43,7 +43,10 @@ impl Poster {
                 .map_err(|error| format!("cannot read the image ({error}): export it as JPEG"))?,
             false => (kind, bytes),
         };
-        Ok(Self { file: format!("poster-{:.16x}.{kind}", Sha256::digest(&bytes)), bytes })
+        Ok(Self {
+            file: format!("poster-{}.{kind}", hex::encode(&Sha256::digest(&bytes)[..8])),
+            bytes,
+        })
     }
 }
 

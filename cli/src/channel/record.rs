@@ -127,7 +127,7 @@ impl From<v1::Channel> for ChannelRecord {
                 .map(ExceededBudgetRecord::from)
                 .collect(),
             suspects: wire.suspects.into_iter().map(SuspectRecord::from).collect(),
-            public_keys: wire.public_keys.iter().map(|key| hexadecimal(key)).collect(),
+            public_keys: wire.public_keys.iter().map(hex::encode).collect(),
             create_time: wire.create_time.and_then(rfc3339),
             etag: wire.etag,
         }
@@ -214,10 +214,6 @@ pub(crate) fn origin_state(state: OriginState) -> &'static str {
         OriginState::Invalid => "invalid",
         OriginState::Ended => "ended",
     }
-}
-
-fn hexadecimal(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn milliseconds(span: prost_types::Duration) -> Option<u64> {

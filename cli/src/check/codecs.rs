@@ -60,7 +60,7 @@ fn stream_types(segment: &[u8]) -> Option<Vec<u8>> {
     let length = |it: &[u8], at: usize| {
         Some(usize::from(it.get(at)? & 0xf) << 8 | usize::from(*it.get(at + 1)?))
     };
-    let mut packets = segment.chunks_exact(TS_PACKET).take_while(|it| it[0] == 0x47);
+    let mut packets = segment.as_chunks::<TS_PACKET>().0.iter().take_while(|it| it[0] == 0x47);
     let table = packets.find_map(|packet| {
         let adaptation = if packet[3] & 0x20 == 0 { 0 } else { 1 + usize::from(packet[4]) };
         let payload = packet.get(4 + adaptation..).filter(|_| packet[1] & 0x40 != 0)?;

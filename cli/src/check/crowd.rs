@@ -33,7 +33,8 @@ pub(super) async fn check(browser: &Browser, link: &Url, channel: &str, viewers:
         return Finding::advice(TOPIC, seen, "test fewer viewers, or raise `ulimit -Hn`");
     }
     // Each viewer has a connection of its own, which HTTP/2 would hide.
-    let Ok(client) = Client::builder().http1_only().redirect(redirect::Policy::none()).build()
+    let Ok(client) =
+        espalier_process::http_client().http1_only().redirect(redirect::Policy::none()).build()
     else {
         return Finding::advice(
             TOPIC,

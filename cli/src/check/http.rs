@@ -36,8 +36,10 @@ impl Browser {
             url::form_urlencoded::parse(link.fragment().unwrap_or_default().as_bytes());
         let token =
             fragment.find(|(key, _)| key == "token").map(|it| (link.clone(), it.1.into_owned()));
-        let client =
-            Client::builder().timeout(TIMEOUT).redirect(redirect::Policy::none()).build()?;
+        let client = espalier_process::http_client()
+            .timeout(TIMEOUT)
+            .redirect(redirect::Policy::none())
+            .build()?;
         Ok(Self { client, origin, token })
     }
 

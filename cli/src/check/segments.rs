@@ -103,14 +103,16 @@ pub(super) fn keyframe(init: &[u8], segment: &[u8]) -> Option<Finding> {
 /// Finds the first picture in MPEG-TS (ISO/IEC 13818-1, 2.4.3). Not all servers set the indicator for
 /// random access, but a keyframe comes with the parameter sets of H.264 or H.265.
 fn begins_with_keyframe(segment: &[u8]) -> Option<bool> {
-    segment.chunks_exact(TS_PACKET).take_while(|packet| packet[0] == 0x47).find_map(|packet| {
-        let adaptation = if packet[3] & 0x20 == 0 { 0 } else { 1 + usize::from(packet[4]) };
-        let payload = packet.get(4 + adaptation..).filter(|_| packet[1] & 0x40 != 0)?;
-        let is_marked = adaptation > 1 && packet[5] & 0x40 != 0;
-        let has_parameters =
-            payload.windows(4).any(|it| matches!(it, [0, 0, 1, 0x27 | 0x47 | 0x67 | 0x40]));
-        matches!(payload, [0, 0, 1, 0xe0..=0xef, ..]).then_some(is_marked || has_parameters)
-    })
+    segment.as_chunks::<TS_PACKET>().0.iter().take_while(|packet| packet[0] == 0x47).find_map(
+        |packet| {
+            let adaptation = if packet[3] & 0x20 == 0 { 0 } else { 1 + usize::from(packet[4]) };
+            let payload = packet.get(4 + adaptation..).filter(|_| packet[1] & 0x40 != 0)?;
+            let is_marked = adaptation > 1 && packet[5] & 0x40 != 0;
+            let has_parameters =
+                payload.windows(4).any(|it| matches!(it, [0, 0, 1, 0x27 | 0x47 | 0x67 | 0x40]));
+            matches!(payload, [0, 0, 1, 0xe0..=0xef, ..]).then_some(is_marked || has_parameters)
+        },
+    )
 }
 
 #[cfg(test)]

@@ -42,8 +42,8 @@ async fn measure(
     traffic: Option<Traffic>,
     picture: watch::Sender<Picture>,
 ) {
-    // The peers are on this machine, so the proxy of the environment must not be used.
-    let client = reqwest::Client::builder().no_proxy().build().unwrap_or_default();
+    let client = espalier_process::local_http_client().build();
+    let client = client.expect("invariant: a client without certificates can always be built");
     let started = Instant::now();
     let mut ticks = interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -182,7 +182,7 @@ mod tests {
     /// Returns a client that ignores the proxy of the environment, because the origin is on this
     /// machine.
     fn client() -> reqwest::Client {
-        reqwest::Client::builder().no_proxy().build().unwrap()
+        espalier_process::local_http_client().build().unwrap()
     }
 
     #[tokio::test]
@@ -207,7 +207,7 @@ mod tests {
     #[tokio::test]
     async fn playlists_are_compressed_if_the_client_accepts_it() {
         let origin = origin().await;
-        let client = reqwest::Client::builder().no_proxy().no_gzip().build().unwrap();
+        let client = espalier_process::local_http_client().no_gzip().build().unwrap();
         for (file, range, encoding) in [
             ("master.m3u8", None, Some("gzip")),
             ("master.m3u8", Some("bytes=0-6"), None),

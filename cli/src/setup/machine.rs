@@ -148,7 +148,7 @@ pub(super) fn run(program: &str, arguments: &[&str]) -> Result<(), Failure> {
 /// Waits until Caddy serves the node with a certificate that this machine trusts.
 pub(super) async fn await_https(name: &str) -> Result<(), Failure> {
     let client =
-        reqwest::Client::builder().no_proxy().resolve(name, (Ipv4Addr::LOCALHOST, 443).into());
+        espalier_process::http_client().no_proxy().resolve(name, (Ipv4Addr::LOCALHOST, 443).into());
     let client =
         client.timeout(Duration::from_secs(5)).build().or_fail("cannot create an HTTP client")?;
     let begun = Instant::now();

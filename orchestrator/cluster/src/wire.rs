@@ -65,8 +65,9 @@ pub(crate) enum WireError {
 ///
 /// Never: postcard can encode all of openraft's types.
 pub(crate) fn encode<T: Serialize>(message: &T) -> Bytes {
-    let bytes = postcard::to_extend(message, vec![VERSION]);
-    bytes.expect("invariant: every Raft message can be written").into()
+    let mut bytes = vec![VERSION];
+    postcard::to_extend(message, &mut bytes).expect("invariant: every Raft message can be written");
+    bytes.into()
 }
 
 /// Decodes a message, which must fill all of `bytes`.
@@ -75,7 +76,7 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, WireError> 
         Some((&VERSION, body)) => match postcard::take_from_bytes(body) {
             Ok((message, [])) => Ok(message),
             Ok((_, rest)) => Err(WireError::Garbled(format!("{} extra bytes", rest.len()))),
-            Err(error) => Err(WireError::Garbled(error.to_string())),
+            Err(error) => Err(WireError::Garbled(format!("{error:?}"))),
         },
         Some((&found, _)) => Err(WireError::Version { found }),
         None => Err(WireError::Garbled("it is empty".to_owned())),

@@ -1,7 +1,7 @@
 //! Random bytes, and the JSON form of secrets.
 
-use hmac::{Hmac, Mac as _};
-use rand::TryRngCore as _;
+use hmac::{Hmac, KeyInit as _, Mac as _};
+use rand::TryRng as _;
 use sha2::Sha256;
 
 /// Returns `N` bytes from the operating system's random number generator.
@@ -11,7 +11,7 @@ use sha2::Sha256;
 #[must_use]
 pub fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
-    rand::rngs::OsRng
+    rand::rngs::SysRng
         .try_fill_bytes(&mut bytes)
         .expect("invariant: the operating system gives random bytes");
     bytes

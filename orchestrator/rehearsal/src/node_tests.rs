@@ -90,7 +90,10 @@ async fn a_rehearsal_is_scheduled_run_stopped_and_kept() {
 
     let answer = attend(&node, &invitation, 1).await.unwrap();
     let segment = format!("{}{}400000-1.bin", node.node.endpoint(), answer.media_path);
-    assert_eq!(reqwest::get(&segment).await.unwrap().bytes().await.unwrap().len(), 100_000);
+    assert_eq!(
+        espalier_test_node::http().get(&segment).send().await.unwrap().bytes().await.unwrap().len(),
+        100_000
+    );
     let mut peer = join(&node, &answer.sessions[0]).await.unwrap();
     peer.assigned(|assignment| !assignment.tracks.is_empty()).await;
     peer.send(Kind::Report(v1::Report { stalls: 3, ..Default::default() })).await;
@@ -100,7 +103,7 @@ async fn a_rehearsal_is_scheduled_run_stopped_and_kept() {
         .stop_rehearsal(v1::StopRehearsalRequest { channel: DRILL.to_owned() })
         .await
         .unwrap();
-    assert_eq!(reqwest::get(&segment).await.unwrap().status(), 404);
+    assert_eq!(espalier_test_node::http().get(&segment).send().await.unwrap().status(), 404);
     peer.send(Kind::Report(v1::Report::default())).await;
     assert_eq!(within(peer.assigned_unless_ended(|_| false)).await, None);
     assert!(join(&node, &answer.sessions[0]).await.is_err());

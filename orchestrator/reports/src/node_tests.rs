@@ -142,7 +142,10 @@ async fn a_node_without_records_tells_viewers_to_stop() {
     let (node, token) = with_channel(ReportsConfig { records, prices: None }).await;
     assert!(!measure(&Page::of(&node, &token), 1, Default::default()).await.unwrap().recording);
     let url = format!("{}/cmcd/news?token={token}", node.node.endpoint());
-    assert_eq!(reqwest::Client::new().post(url).send().await.unwrap().status(), StatusCode::GONE);
+    assert_eq!(
+        espalier_test_node::http().post(url).send().await.unwrap().status(),
+        StatusCode::GONE
+    );
     let refused = reports(&node).get_report(asked()).await.unwrap_err();
     assert_refused(&refused, Code::FailedPrecondition, "RECORDS_OFF");
     node.node.shutdown().await;
@@ -212,7 +215,7 @@ async fn the_bytes_of_a_peer_count_once_over_its_sessions_and_its_tree_can_be_se
 async fn a_player_without_our_code_sends_cmcd() {
     let (node, token) = with_channel(ReportsConfig::default()).await;
     let post = async |token: &str, body: &'static str| {
-        let request = reqwest::Client::new()
+        let request = espalier_test_node::http()
             .post(format!("{}/cmcd/news?token={token}", node.node.endpoint()));
         let page = request
             .header("origin", "http://localhost:5173")

@@ -2,6 +2,8 @@
 
 mod config;
 
+use espalier_unified_dependencies as _;
+
 use espalier_orchestrator_api::{Install, Node, StartError};
 
 pub use self::config::ServerConfig;

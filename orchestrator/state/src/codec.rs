@@ -64,8 +64,7 @@ pub(super) struct Writer {
 
 impl Writer {
     pub(super) fn put<T: Serialize + ?Sized>(&mut self, value: &T) {
-        let bytes = core::mem::take(&mut self.bytes);
-        self.bytes = postcard::to_extend(value, bytes)
+        postcard::to_extend(value, &mut self.bytes)
             .expect("invariant: a growing buffer takes every value of the state");
     }
 

@@ -64,7 +64,8 @@ impl TestWebsite {
     }
 
     fn request(&self, method: Method, path: &str) -> RequestBuilder {
-        reqwest::Client::new().request(method, format!("http://{}{path}", self.node.node.address()))
+        espalier_test_node::http()
+            .request(method, format!("http://{}{path}", self.node.node.address()))
     }
 
     fn manage(&self, path: &str) -> RequestBuilder {
@@ -122,7 +123,7 @@ impl TestWebsite {
     }
 
     async fn media(&self, token: &str) -> u16 {
-        let request = reqwest::Client::new().get(&self.check).bearer_auth(token);
+        let request = espalier_test_node::http().get(&self.check).bearer_auth(token);
         send(request.header("x-forwarded-uri", "/live/club/index.m3u8")).await.0
     }
 
@@ -356,7 +357,7 @@ async fn the_front_page_has_a_name_and_a_logo_and_announces_no_secret_stream() {
 #[tokio::test]
 async fn no_cache_may_remember_that_a_file_is_missing() {
     let website = TestWebsite::start().await;
-    let for_web_server = reqwest::Client::new().get(&website.check);
+    let for_web_server = espalier_test_node::http().get(&website.check);
     for request in [
         website.recorded("club-rec-000000000000", "0-17.mp4"),
         website.request(Method::HEAD, "/player/recordings/club-rec-000000000000/0-17.mp4"),
@@ -373,7 +374,7 @@ async fn pages_have_a_limit_and_the_status_names_it() {
     let mut config = NodeConfig::dev();
     config.limits.calls_per_second_per_address = 1;
     let node = node_with(config, None).await;
-    let client = reqwest::Client::new();
+    let client = espalier_test_node::http();
     let page = format!("{}/watch/news", node.node.endpoint());
     let mut statuses = Vec::new();
     for _ in 0..100 {

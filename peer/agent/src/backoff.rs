@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 
 /// Waits that double from `first` to `longest`. Each is random: at least half of its nominal
 /// length, and at most all of it.

@@ -63,7 +63,7 @@ impl ForwardProxies {
             .http(http.as_ref().map_or("", Url::as_str))
             .https(https.as_ref().map_or("", Url::as_str))
             .no(format!("{LOOPBACK},{direct}"))
-            .build();
+            .build_lossy();
         Self { http, https, matcher }
     }
 

@@ -41,6 +41,8 @@ mod stats;
 mod translate;
 pub mod transport;
 
+use espalier_unified_dependencies as _;
+
 pub use agent::{Agent, StartError};
 pub use attendee::Attendee;
 pub use config::{AgentConfig, AppSession, DiskConfig};

@@ -132,8 +132,9 @@ impl SupportArgs {
         let pem = self.ca.as_ref().map(std::fs::read).transpose().or_fail("cannot read --ca")?;
         let authorities = Certificate::from_pem_bundle(&pem.unwrap_or_default())
             .or_fail("--ca is no PEM file")?;
-        let builder =
-            authorities.into_iter().fold(Client::builder(), |it, ca| it.add_root_certificate(ca));
+        let builder = authorities
+            .into_iter()
+            .fold(espalier_process::http_client(), |it, ca| it.add_root_certificate(ca));
         // A query contains the stream's URL, which a `Referer` would show to the target of a redirect.
         espalier_peer::ForwardProxies::from_environment()
             .configure(builder)

@@ -12,6 +12,8 @@ mod options;
 mod tests;
 mod viewers;
 
+use espalier_unified_dependencies as _;
+
 use std::ffi::c_char;
 use std::time::Duration;
 

@@ -9,7 +9,7 @@ use crate::key::Key;
 
 /// Encodes a body.
 pub(super) fn encode(value: &impl Serialize) -> Result<Vec<u8>, StoreError> {
-    postcard::to_stdvec(value)
+    postcard::to_vec(value)
         .map_err(|error| StoreError::Unreadable(format!("a record cannot be encoded: {error}")))
 }
 
@@ -18,7 +18,7 @@ pub(super) fn decode<T: DeserializeOwned>(key: Key, body: &[u8]) -> Result<T, St
     let problem = match postcard::take_from_bytes(body) {
         Ok((value, [])) => return Ok(value),
         Ok((_, rest)) => format!("{key} has {} extra bytes", rest.len()),
-        Err(error) => format!("{key} cannot be decoded: {error}"),
+        Err(error) => format!("{key} cannot be decoded: {error:?}"),
     };
     Err(StoreError::Unreadable(problem))
 }

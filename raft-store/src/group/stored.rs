@@ -197,8 +197,8 @@ mod tests {
     /// Checks that both encodings equal the bytes that release 0.1.0 stored. That release stored
     /// openraft's own types.
     fn golden<T: Serialize, O: Serialize>(ours: &T, openraft: &O, bytes: &[u8]) {
-        assert_eq!(postcard::to_stdvec(ours).unwrap(), bytes);
-        assert_eq!(postcard::to_stdvec(openraft).unwrap(), bytes);
+        assert_eq!(postcard::to_vec(ours).unwrap(), bytes);
+        assert_eq!(postcard::to_vec(openraft).unwrap(), bytes);
     }
 
     fn back<T: DeserializeOwned + Debug>(bytes: &[u8]) -> T {
@@ -243,7 +243,7 @@ mod tests {
         assert_eq!(Config::log_id_in(back(&[0xac, 2, 7])), id);
         let mark = PurgeMark::new(Config::log_id_out(&id));
         let bytes = [0, 0, 0, 0, 0, 0, 0, 7, 0xac, 2, 7];
-        assert_eq!(postcard::to_stdvec(&mark).unwrap(), bytes);
+        assert_eq!(postcard::to_vec(&mark).unwrap(), bytes);
         assert_eq!(back::<PurgeMark>(&bytes), mark);
     }
 

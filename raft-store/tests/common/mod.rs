@@ -124,7 +124,7 @@ impl Counter {
         let description = Description {
             group: self.group,
             covers: meta.last_log_id.map_or(0, |id| id.index),
-            meta: postcard::to_stdvec(meta).map_err(io::Error::other)?,
+            meta: postcard::to_vec(meta).map_err(io::Error::other)?,
         };
         let mut writer = self.files.begin(description)?;
         writer.write_all(body)?;

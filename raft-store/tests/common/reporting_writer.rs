@@ -11,7 +11,7 @@ use espalier_raft_store::Store;
 use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::{GroupStore, append_later, body, entry, log_id, options, read, vote};
 

@@ -19,7 +19,7 @@ use common::reporting_writer::{Expected, GROUPS, write_group};
 use disk::Disk;
 use espalier_raft_store::{Store, StoreOptions};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use recorder::Event;
 
 const CUTS: u64 = 400;

@@ -133,7 +133,7 @@ extern "C" fn pwrite64(
 }
 
 #[unsafe(no_mangle)]
-extern "C" fn write(file: c_int, bytes: *const c_void, count: size_t) -> ssize_t {
+unsafe extern "C" fn write(file: c_int, bytes: *const c_void, count: size_t) -> ssize_t {
     // SAFETY: reading the position changes nothing, and fails if the file has no position.
     let offset = unsafe { libc::syscall(libc::SYS_lseek, file, 0, libc::SEEK_CUR) };
     on_file(

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use espalier_raft_store::Store;
 use libtest_mimic::{Failed, Trial};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::common::options;
 use crate::common::reporting_writer::{Expected, GROUPS, write_group};

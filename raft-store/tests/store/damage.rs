@@ -9,7 +9,7 @@ use espalier_raft_store::{Damage, GroupStore, OpenError, Store, StoreOptions};
 use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::common::{Scratch, append, entry, log_id, options, read, vote};
 

@@ -3,7 +3,7 @@
 use espalier_settings::Experiment;
 use espalier_settings::times::MINUTE;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::*;
 use crate::sums::{Piece, Sums};

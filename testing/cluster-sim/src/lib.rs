@@ -35,6 +35,8 @@ mod runtime;
 mod state_checks;
 mod world;
 
+use espalier_unified_dependencies as _;
+
 pub use audit::Violation;
 pub use batch::{Batch, FoundViolation, Summary};
 pub use cluster::{Kind, Outcome, Run};

@@ -30,7 +30,7 @@ impl Http {
     /// When the runtime cannot be started.
     pub fn new() -> Result<Self> {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-        let client = reqwest::Client::builder().no_proxy().build()?;
+        let client = espalier_process::http_client().no_proxy().build()?;
         Ok(Self { runtime: Arc::new(runtime), client })
     }
 

@@ -96,7 +96,7 @@ impl Joiner {
         let joins = Arc::new(AtomicU64::new(0));
         let count = Arc::clone(&joins);
         let task = self.runtime.spawn(async move {
-            for number in first.. {
+            for number in first..=usize::MAX {
                 let joined = persist(&lines, &door, opening(&door.channel, number, 0)).await;
                 count.fetch_add(1, Ordering::Relaxed);
                 tokio::time::sleep(stay).await;

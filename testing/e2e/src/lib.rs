@@ -49,6 +49,8 @@ pub mod viewer;
 pub mod wait;
 mod worker;
 
+use espalier_unified_dependencies as _;
+
 pub use cdn::Cdn;
 pub use cli::Cli;
 pub use figures::Figures;

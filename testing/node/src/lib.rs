@@ -13,10 +13,12 @@ mod requests;
 mod status;
 mod wait;
 
+use espalier_unified_dependencies as _;
+
 pub use espalier_test_origin::serve;
 pub use node::{Authed, Bearer, TestNode, customer};
 pub use origin::{guarded_origin, ladder, no_origin, nowhere, origin};
-pub use page::{ATTACH, Answers, Attached, MEASURE, PAGE, Page, SEND, measure};
+pub use page::{ATTACH, Answers, Attached, MEASURE, PAGE, Page, SEND, http, measure};
 pub use peer::{FakePeer, hex, is_cdn, open, session, source_peer};
 pub use requests::{create_request, set_public, token_request};
 pub use status::{assert_invalid, assert_refused, parts};

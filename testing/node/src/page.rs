@@ -39,7 +39,7 @@ impl Page {
     /// Creates a page. With an empty token, it sends none.
     pub fn of(node: &TestNode, token: &str) -> Self {
         Self {
-            http: reqwest::Client::builder().http1_only().build().unwrap(),
+            http: espalier_process::local_http_client().http1_only().build().unwrap(),
             endpoint: node.node.endpoint(),
             token: token.to_owned(),
         }
@@ -196,4 +196,9 @@ pub async fn measure(
         ..Default::default()
     };
     page.unary(MEASURE, request).await
+}
+
+/// Returns a client for plain HTTP requests to a node.
+pub fn http() -> reqwest::Client {
+    espalier_process::local_http_client().build().unwrap()
 }

@@ -7,6 +7,8 @@ mod playlists;
 mod resource;
 mod server;
 
+use espalier_unified_dependencies as _;
+
 pub use origin::{Hit, Origin};
 pub use playlists::REFUSES;
 pub use resource::Resource;

@@ -1,6 +1,7 @@
 //! The distributions that an audience is drawn from.
 
-use rand::RngCore;
+use rand::TryRng;
+use rand::rand_core::Infallible;
 use rand_distr::{Distribution as _, Exp1, StandardNormal};
 use serde::Deserialize;
 
@@ -90,17 +91,19 @@ pub(crate) fn truncate(x: f64) -> u32 {
 /// Makes the simulator's random numbers available to the distributions of `rand_distr`.
 struct Draws<'a>(&'a mut SimRng);
 
-impl RngCore for Draws<'_> {
-    fn next_u32(&mut self) -> u32 {
-        u32::try_from(self.0.next_u64() >> 32).unwrap_or(u32::MAX)
+impl TryRng for Draws<'_> {
+    type Error = Infallible;
+
+    fn try_next_u32(&mut self) -> Result<u32, Infallible> {
+        Ok(u32::try_from(self.0.next_u64() >> 32).unwrap_or(u32::MAX))
     }
 
-    fn next_u64(&mut self) -> u64 {
-        self.0.next_u64()
+    fn try_next_u64(&mut self) -> Result<u64, Infallible> {
+        Ok(self.0.next_u64())
     }
 
-    fn fill_bytes(&mut self, to: &mut [u8]) {
-        rand::rand_core::impls::fill_bytes_via_next(self, to);
+    fn try_fill_bytes(&mut self, to: &mut [u8]) -> Result<(), Infallible> {
+        rand::rand_core::utils::fill_bytes_via_next_word(to, || self.try_next_u64())
     }
 }
 

@@ -32,6 +32,8 @@ mod samples;
 mod scenario;
 mod stopwatch;
 
+use espalier_unified_dependencies as _;
+
 pub use distribution::Lognormal;
 pub use losses::MassEvent;
 pub use replay::Replays;

@@ -26,9 +26,7 @@ const DEMO: [&str; 5] = ["demo", "--headless", "--stream=sample", "--peers=3", "
 pub(super) fn compile(profile: &str) -> Result<Command> {
     let mut build = cargo(["build", "--profile", profile, "--target", ARM_TRIPLE]);
     build.env("CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER", "aarch64-linux-gnu-gcc");
-    let print = ["--print=target-libdir", "--target", ARM_TRIPLE];
-    if !Path::new(output(Command::new("rustc").args(print))?.trim()).is_dir() {
-        systems::build_standard_library(&mut build)?;
+    if systems::provide_standard_library(&mut build, ARM_TRIPLE)? {
         // Every profile expects an optimized one, as in a toolchain.
         let optimized = |name| format!("--config=profile.{profile}.package.{name}.opt-level=3");
         build.args(["core", "alloc", "std", "compiler_builtins"].map(optimized));
@@ -50,9 +48,7 @@ pub(super) fn packages(profile: Profile, directory: &Path) -> Result<PathBuf> {
         Profile::Release => ("release", "release", &[][..]),
     };
     let packages = PROGRAMS.iter().flat_map(|package| ["--package", *package]);
-    execute(compile(name)?.args(packages)).with_context(|| {
-        format!("build for ARM64; after Rust 1.95, that needs `rustup target add {ARM_TRIPLE}`")
-    })?;
+    execute(compile(name)?.args(packages)).context("build for ARM64")?;
     let staging = in_target("dist-staging-arm64")?;
     create_empty(&staging)?;
     create_empty(directory)?;

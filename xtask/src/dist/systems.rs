@@ -1,5 +1,6 @@
 //! Compiles the native peer and the library for other systems, and runs them where that is possible.
 
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::Result;
@@ -7,9 +8,13 @@ use anyhow::Result;
 use super::apps::tests;
 use super::{apple, arm};
 use crate::cargo::{cargo, in_target, workspace};
+use crate::console::say;
 use crate::output::run_tests;
-use crate::process::execute;
+use crate::process::{execute, output};
 use crate::tools::from_conda_forge;
+
+/// The newest Rust whose compiler and sources CI can install from conda-forge.
+const SPARE_RUST: &str = "1.96.0";
 
 /// Builds for Linux on ARM, and runs the result under qemu.
 pub(crate) fn check_arm() -> Result<()> {
@@ -56,17 +61,27 @@ pub(crate) fn check_ios() -> Result<()> {
 /// Returns the cargo command for the library and a target.
 fn compile(verb: &str, target: &str) -> Result<Command> {
     let mut cargo = cargo([verb, "--profile=cross", "--target", target]);
-    build_standard_library(cargo.arg("--package=espalier-library"))?;
+    provide_standard_library(cargo.arg("--package=espalier-library"), target)?;
     Ok(cargo)
 }
 
-/// Lets a cargo command build the standard library, from sources outside the toolchain, which stays as it is.
-pub(super) fn build_standard_library(cargo: &mut Command) -> Result<()> {
-    let sources = "lib/rustlib/src/rust/library";
-    let standard_library = from_conda_forge("rust-src=1.95.0", "rust-src", sources)?.join(sources);
-    cargo.arg("-Zbuild-std");
-    cargo.env("RUSTC_BOOTSTRAP", "1").env("__CARGO_TESTS_ONLY_SRC_ROOT", standard_library);
-    Ok(())
+/// Gives a cargo command a standard library for a target, and returns whether the command has to build it.
+///
+/// The toolchain stays as it is. If it lacks the target, the command uses [`SPARE_RUST`], because the
+/// sources of a standard library compile only with the compiler of their own release.
+pub(super) fn provide_standard_library(cargo: &mut Command, target: &str) -> Result<bool> {
+    let print = ["--print=target-libdir", "--target", target];
+    if Path::new(output(Command::new("rustc").args(print))?.trim()).is_dir() {
+        return Ok(false);
+    }
+    say(format!(
+        "using Rust {SPARE_RUST} from conda-forge; to use your own, run `rustup target add {target}`"
+    ));
+    let packages = format!("rust={SPARE_RUST} rust-src={SPARE_RUST}");
+    let rust = from_conda_forge(&packages, &format!("rust-{SPARE_RUST}"), "lib/rustlib/src")?;
+    cargo.args(["-Zbuild-std", "--ignore-rust-version"]);
+    cargo.env("RUSTC", rust.join("bin/rustc")).env("RUSTC_BOOTSTRAP", "1");
+    Ok(true)
 }
 
 /// Runs the test whose name begins with `test_` and this word.

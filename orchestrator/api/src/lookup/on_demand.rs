@@ -249,7 +249,7 @@ fn id_of(name: &str, source: &str) -> ChannelId {
     let plain = name
         .to_ascii_lowercase()
         .replace(|character: char| !character.is_ascii_alphanumeric(), "-");
-    let id = format!("auto-{plain:.40}-{:.12x}", Sha256::digest(source));
+    let id = format!("auto-{plain:.40}-{}", hex::encode(&Sha256::digest(source)[..6]));
     id.parse().expect("invariant: it has at most 58 permitted characters")
 }
 

@@ -259,7 +259,7 @@ mod tests {
         let connections = listener.connections(None, UntrustedConnections::unlimited());
         let _server =
             crate::node::listeners::serve(routes.into(), connections, &CancellationToken::new());
-        let client = reqwest::Client::builder().http2_prior_knowledge().build().unwrap();
+        let client = espalier_process::local_http_client().http2_prior_knowledge().build().unwrap();
         let answer = client.post(uri).header("grpc-timeout", "200m").send().await.unwrap();
         let status = Status::from_header_map(answer.headers()).unwrap();
         assert_eq!(status.code(), Code::DeadlineExceeded);

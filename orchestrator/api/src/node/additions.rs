@@ -27,7 +27,6 @@ pub type Install = Box<
 >;
 
 /// Adds nothing to a node.
-#[must_use]
 pub fn no_features() -> Install {
     Box::new(|_, _| Ok(()))
 }

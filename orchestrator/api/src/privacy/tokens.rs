@@ -21,9 +21,8 @@ const PASS: &str = "x-espalier-pass";
 const COOKIE_ATTRIBUTES: &str = "Path=/; Secure; HttpOnly; SameSite=None; Partitioned";
 
 fn seal(key: &[u8; 32], text: &str) -> String {
-    format!(
-        "{:x}",
-        secret::mac(key, &[b"espalier.web-server.v1\0", text.as_bytes()]).finalize().into_bytes()
+    hex::encode(
+        secret::mac(key, &[b"espalier.web-server.v1\0", text.as_bytes()]).finalize().into_bytes(),
     )
 }
 
@@ -44,7 +43,7 @@ pub fn has_pass(key: &[u8; 32], headers: &HeaderMap) -> bool {
 }
 
 fn cookie_name(channel: &ChannelId) -> String {
-    format!("espalier-{:.16x}", Sha256::digest(channel.as_str()))
+    format!("espalier-{}", hex::encode(&Sha256::digest(channel.as_str())[..8]))
 }
 
 /// Returns the value of `Set-Cookie` for a token that is valid now.

@@ -151,7 +151,8 @@ async fn many_calls_at_once_compression_and_deadlines_work_as_clients_expect() {
     let message = prost::Message::encode_to_vec(&request);
     let length = u32::try_from(message.len()).unwrap().to_be_bytes();
     let uri = format!("{}/espalier.v1.ChannelService/CreateChannel", node.node.endpoint());
-    let call = reqwest::Client::builder().http2_prior_knowledge().build().unwrap().post(uri);
+    let call =
+        espalier_process::local_http_client().http2_prior_knowledge().build().unwrap().post(uri);
     let call = call.bearer_auth(&node.token).header("content-type", "application/grpc");
     let call = call.header("grpc-timeout", "200m").body([&[0], &length[..], &message].concat());
     assert_eq!(call.send().await.unwrap().headers()["grpc-status"], "4");

@@ -30,7 +30,7 @@ async fn start_with(config: OnDemandConfig, routes: Router) -> (TestNode, String
 
 /// Returns a stream's channel, or the status of the refusal.
 async fn ask(node: &TestNode, source: String) -> Result<String, u16> {
-    let request = reqwest::Client::new().post(format!("{}/stream", node.node.endpoint()));
+    let request = espalier_test_node::http().post(format!("{}/stream", node.node.endpoint()));
     let answer = request.query(&[("source", source)]).send().await.unwrap();
     let status = answer.status().as_u16();
     let found: serde_json::Value =
@@ -77,8 +77,8 @@ async fn no_spelling_and_no_rendition_makes_a_private_stream_public() {
         [named("~board").await, named("~BOARD").await, named("high").await],
         [Err(401), Err(401), Err(401)]
     );
-    let by_name =
-        reqwest::Client::new().post(format!("{}/stream?channel=live/~board", node.node.endpoint()));
+    let by_name = espalier_test_node::http()
+        .post(format!("{}/stream?channel=live/~board", node.node.endpoint()));
     assert_eq!(by_name.send().await.unwrap().status(), 401);
 
     let name = format!("channels/{}", named("early").await.unwrap());

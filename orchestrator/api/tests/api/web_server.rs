@@ -68,7 +68,7 @@ impl Site {
     }
 
     async fn answer(&self, uri: &str, headers: &[(&str, &str)]) -> reqwest::Response {
-        let request = reqwest::Client::new()
+        let request = espalier_test_node::http()
             .get(format!("http://{}/", self.listen))
             .header("x-forwarded-uri", uri);
         headers
@@ -197,8 +197,8 @@ async fn a_token_opens_its_own_stream_and_outlasts_its_time_only_for_those_who_w
     site.expect(200, &file, &[shown]).await;
     site.expect(403, &["/hls/other/any.mp4"], &[shown]).await;
     site.expect(401, &file, &[("authorization", "Bearer public")]).await;
-    let lookup =
-        reqwest::Client::new().post(format!("{}/stream?channel=board", site.node.node.endpoint()));
+    let lookup = espalier_test_node::http()
+        .post(format!("{}/stream?channel=board", site.node.node.endpoint()));
     let cookies =
         [site.answer(&in_query, &[]).await, lookup.bearer_auth(&token).send().await.unwrap()].map(
             |response| {

@@ -15,7 +15,7 @@ use espalier_orchestrator_core::{
     Policy, PolicyDraft, SessionOpened, Share, SourceReport, SourceState, TrackIndex, TrackInfo,
 };
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 const VIEWERS: u64 = 1_000;
 /// How long a viewer stays on average.

@@ -108,7 +108,9 @@ fn latest<Rt: AsyncRuntime, S: SnapshotStore>(store: &S) -> io::Result<Option<La
 ///
 /// Never, for metadata that openraft created.
 pub fn encode_meta<Rt: AsyncRuntime>(meta: &SnapshotMeta<Rt>) -> io::Result<Vec<u8>> {
-    postcard::to_extend(&MetaRecord::new::<Rt>(meta), vec![META_VERSION]).map_err(io::Error::other)
+    let mut bytes = vec![META_VERSION];
+    postcard::to_extend(&MetaRecord::new::<Rt>(meta), &mut bytes).map_err(io::Error::other)?;
+    Ok(bytes)
 }
 
 /// Decodes what [`encode_meta`] wrote.
@@ -120,7 +122,7 @@ pub fn decode_meta<Rt: AsyncRuntime>(bytes: &[u8]) -> io::Result<SnapshotMeta<Rt
     let invalid = |reason: String| io::Error::new(io::ErrorKind::InvalidData, reason);
     match bytes.split_first() {
         Some((&META_VERSION, body)) => postcard::from_bytes::<MetaRecord>(body)
-            .map_err(|error| error.to_string())
+            .map_err(|error| format!("{error:?}"))
             .and_then(MetaRecord::into_meta::<Rt>)
             .map_err(|reason| invalid(format!("a snapshot's meta: {reason}"))),
         Some((version, _)) => Err(invalid(format!("a snapshot's meta has version {version}"))),

@@ -82,10 +82,10 @@ mod tests {
             1, 0xac, 2, 9, 1, 0xac, 2, 4, 1, 1, 1, 2, 1, 2, b'n', b'1', 0, 2, 2, b'n', b'2', 0, 0,
         ];
         let record = record(&[&[1]]);
-        assert_eq!(postcard::to_stdvec(&record).unwrap(), bytes);
+        assert_eq!(postcard::to_vec(&record).unwrap(), bytes);
         let meta = record.into_meta::<TokioRuntime>().unwrap();
         // The first release stored openraft's own encoding, which is identical.
-        assert_eq!(postcard::to_stdvec(&meta).unwrap(), bytes);
+        assert_eq!(postcard::to_vec(&meta).unwrap(), bytes);
         let again: MetaRecord = postcard::from_bytes(bytes).unwrap();
         assert_eq!(again.into_meta::<TokioRuntime>().unwrap(), meta);
     }

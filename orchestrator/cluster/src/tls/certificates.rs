@@ -166,7 +166,7 @@ impl Loaded {
             Credentials { certificate: first.clone(), intermediates: rest.to_vec(), roots };
         let key = PrivateKeyDer::from_pem_slice(&pems.key)
             .map_err(|error| fault(&format!("the private key cannot be read: {error}")))?;
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(super::cryptography());
         let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .map_err(|error| fault(&error.to_string()))?;

@@ -46,3 +46,11 @@ impl core::fmt::Debug for CertificatePems {
         f.write_str("CertificatePems")
     }
 }
+
+#[expect(
+    deprecated,
+    reason = "ring lacks post-quantum key exchange, but builds for all our systems"
+)]
+fn cryptography() -> rustls::crypto::CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}

@@ -75,7 +75,7 @@ impl Credentials {
 
     /// Verifies the chain in both roles, because a node both accepts and opens connections.
     fn verify(&self, roots: &Arc<RootCertStore>) -> Result<(), Error> {
-        let (provider, now) = (rustls::crypto::ring::default_provider(), UnixTime::now());
+        let (provider, now) = (super::cryptography(), UnixTime::now());
         verify_server_cert_signed_by_trust_anchor(
             &ParsedCertificate::try_from(&self.certificate)?,
             roots,

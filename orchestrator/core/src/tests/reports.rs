@@ -14,8 +14,7 @@ fn a_dead_interior_peers_successor_takes_over_its_children_and_its_position() {
         .engine
         .topology()
         .into_iter()
-        .filter(|row| row.depth == 2 && row.children.len() == 2)
-        .last()
+        .rfind(|row| row.depth == 2 && row.children.len() == 2)
         .unwrap();
     let heads = dead.children.clone();
     let Some(Source::Peer(successor)) = world.row(heads[0].0).standby else { panic!("no standby") };
@@ -45,8 +44,8 @@ fn a_dead_interior_peers_successor_takes_over_its_children_and_its_position() {
 #[test]
 fn a_childs_own_switch_to_its_standby_is_adopted() {
     let mut world = contributors(1..=12, 4 * MBIT);
-    let rows = world.engine.topology().into_iter();
-    let child = rows.filter(|row| row.depth == 3).last().unwrap();
+    let mut rows = world.engine.topology().into_iter();
+    let child = rows.rfind(|row| row.depth == 3).unwrap();
     let standby = child.standby.unwrap();
     assert_ne!(standby, Source::Cdn);
     world.report_source(child.peer, &track("v0"), standby, SourceState::Repairing);
@@ -118,8 +117,8 @@ fn a_child_that_its_neighbours_have_lost_gets_no_slot_until_it_reports() {
 fn a_peer_that_switched_to_the_cdn_gets_another_parent() {
     let mut world = contributors(1..=12, 4 * MBIT);
     let root = world.roots();
-    let rows = world.engine.topology().into_iter();
-    let child = rows.filter(|row| row.depth == 3).last().unwrap();
+    let mut rows = world.engine.topology().into_iter();
+    let child = rows.rfind(|row| row.depth == 3).unwrap();
     world.report_source(child.peer, &track("v0"), Source::Cdn, SourceState::Flowing);
     assert_eq!(world.row(child.peer.0).source, CDN);
     world.run(5);

@@ -94,7 +94,8 @@ impl Guests {
     pub(super) fn claims(&self, channel: &str, address: ClientAddress) -> Claims {
         let named = format!("{channel} {}", address.network());
         let hash = secret::mac(&self.key, &[LABEL, named.as_bytes()]).finalize().into_bytes();
-        Claims { id: format!("{GUEST_ID}{hash:.32x}"), ..Claims::new(channel, time(), LIFETIME) }
+        let id = format!("{GUEST_ID}{}", hex::encode(&hash[..16]));
+        Claims { id, ..Claims::new(channel, time(), LIFETIME) }
     }
 
     /// Counts a session.

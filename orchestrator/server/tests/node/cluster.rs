@@ -74,7 +74,7 @@ async fn a_killed_owner_is_replaced_and_the_tree_is_the_same() {
     for member in &members {
         let page = format!("http://{}", members[0].place.public);
         let call = format!("http://{}/espalier.v1.PeerService/Send", member.place.public);
-        let asked = reqwest::Client::new()
+        let asked = espalier_test_node::http()
             .request(http::Method::OPTIONS, call)
             .header("origin", &page)
             .header("access-control-request-method", "POST");

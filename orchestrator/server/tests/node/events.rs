@@ -15,7 +15,7 @@ use espalier_test_node::{
     Authed, Bearer, assert_invalid, assert_refused, create_request, no_origin, open, origin, serve,
     until, within,
 };
-use hmac::{Hmac, Mac as _};
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use serde_json::Value;
 use tokio::sync::mpsc;
 use tonic::transport::Channel;

@@ -13,7 +13,11 @@ use crate::members::{ClusterDir, loopback};
 async fn a_gateway_is_preferred_has_metrics_and_uses_up_no_id_of_a_node() {
     let (cluster, voters) = ClusterDir::founded::<1>("").await;
     let (voter, gateway) = (&voters[0], cluster.start(&cluster.gateway(3)));
-    let metrics = reqwest::get(format!("http://{}/metrics", gateway.place.admin)).await.unwrap();
+    let metrics = espalier_test_node::http()
+        .get(format!("http://{}/metrics", gateway.place.admin))
+        .send()
+        .await
+        .unwrap();
     assert!(metrics.text().await.unwrap().contains("\nespalier_orchestrator_sessions 0"));
     voter.sees_in_service(2).await;
     voter.channels().create_channel(create_request("news", &origin().await)).await.unwrap();
@@ -102,14 +106,14 @@ async fn guests_at_a_gateway_fill_cells_and_go_when_the_channel_becomes_private(
             // A merge of cells may have ended the session.
             drop(guest.outgoing.try_send(v1::PeerMessage { kind }));
         }
-        let answer = reqwest::Client::new().post(&lookup).send().await.ok()?;
+        let answer = espalier_test_node::http().post(&lookup).send().await.ok()?;
         answer.text().await.ok()?.contains(r#""origin_full":true"#).then_some(())
     })
     .await;
     // A page that checks in there is counted by the node that keeps the budget.
     let check_in = format!("{lookup}&peer={}", hex(99));
     until(|| async {
-        reqwest::Client::new().post(&check_in).send().await.ok()?;
+        espalier_test_node::http().post(&check_in).send().await.ok()?;
         let bearer = Bearer::new(&voters[0].token);
         let mut origins =
             OriginServiceClient::with_interceptor(voters[0].transport.clone(), bearer);

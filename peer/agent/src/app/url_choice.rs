@@ -51,7 +51,7 @@ pub(super) async fn try_out(url: &str, headers: HeaderMap) -> Outlook {
 }
 
 fn player(headers: HeaderMap) -> Option<Client> {
-    let local = Client::builder().no_proxy().tls_built_in_root_certs(false);
+    let local = espalier_process::local_http_client();
     local.default_headers(headers).redirect(redirect::Policy::none()).build().ok()
 }
 

@@ -242,7 +242,7 @@ fn token(config: &AgentConfig) -> Option<HeaderMap> {
 fn connections(peer: Option<PeerId>, jar: &Arc<Jar>) -> ClientBuilder {
     let id = peer.and_then(|it| HeaderValue::try_from(it.to_string()).ok());
     ForwardProxies::from_environment()
-        .configure(reqwest::Client::builder())
+        .configure(espalier_process::http_client())
         .user_agent(concat!("espalier-peer/", env!("CARGO_PKG_VERSION")))
         .default_headers(
             id.map(|it| (HeaderName::from_static(PEER_HEADER), it)).into_iter().collect(),

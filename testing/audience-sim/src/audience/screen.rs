@@ -90,7 +90,7 @@ impl Screen {
             .next
             .filter(|next| self.is_shifted() || u128::from(newest.saturating_sub(*next)) < window);
         let next = next.unwrap_or((newest + 1).saturating_sub(self.behind) - u64::from(in_parts));
-        self.loading = Some(next).filter(|_| next <= newest);
+        self.loading = (next <= newest).then_some(next);
         self.loading
     }
 

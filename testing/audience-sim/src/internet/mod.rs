@@ -195,7 +195,7 @@ impl<T> Internet<T> {
                 to.up.pass(ACK, now);
                 from.down.pass(ACK, now);
                 let back = to.up.wait(now) + to.delay + from.delay + from.down.wait(now);
-                (at, Some(back).filter(|_| !from.is_out()))
+                (at, (!from.is_out()).then_some(back))
             }
             Err(_) => (now, Some(LAN_DELAY)),
         };

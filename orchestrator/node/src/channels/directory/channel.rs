@@ -75,7 +75,7 @@ impl Channel {
     /// those whose SHA-256 `pinned` contains.
     pub fn public_keys(&self, pinned: &[String]) -> Vec<Vec<u8>> {
         let keys = self.signer.public_keys().iter().map(|key| key.to_bytes());
-        let is_pinned = |key: &[u8; 32]| pinned.contains(&format!("{:x}", Sha256::digest(key)));
+        let is_pinned = |key: &[u8; 32]| pinned.contains(&hex::encode(Sha256::digest(key)));
         let accepted = keys.filter(|key| pinned.is_empty() || is_pinned(key));
         accepted.map(Vec::from).collect()
     }

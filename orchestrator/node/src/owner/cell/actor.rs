@@ -438,7 +438,6 @@ mod tests {
     use espalier_orchestrator_core::owner::{FromGateway, StreamKey};
     use espalier_orchestrator_core::state::{ShardOp, StoredCell};
     use espalier_orchestrator_core::{CellId, NodeId, Share};
-    use futures::FutureExt as _;
     use futures::future::BoxFuture;
 
     use super::*;

@@ -15,7 +15,7 @@ fn credentials_in(request: &Request) -> String {
 
 /// Requests a path as a player with credentials, which follows no redirect.
 async fn as_member(scene: &Scene, path: &str) -> reqwest::Response {
-    let player = reqwest::Client::builder().redirect(reqwest::redirect::Policy::none());
+    let player = espalier_process::http_client().redirect(reqwest::redirect::Policy::none());
     let request = player
         .user_agent("player")
         .build()

@@ -109,7 +109,7 @@ fn milliseconds(seconds: f64) -> Duration {
 
 fn client() -> reqwest::Client {
     let headers = [("x-peer-id".parse().unwrap(), "viewer".parse().unwrap())];
-    let client = reqwest::Client::builder().default_headers(headers.into_iter().collect());
+    let client = espalier_process::http_client().default_headers(headers.into_iter().collect());
     client.build().unwrap()
 }
 

@@ -36,7 +36,7 @@ impl Peer {
         let id = config.peer.to_string();
         let start = Agent::start(config);
         let agent = runtime.spawn(start).await.unwrap().unwrap();
-        Self { id, agent, http: reqwest::Client::new() }
+        Self { id, agent, http: espalier_process::local_http_client().build().unwrap() }
     }
 
     pub(crate) async fn get(&self, path: &str) -> reqwest::Response {
