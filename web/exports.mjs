@@ -35,7 +35,7 @@ export function exportsOf(web, name) {
       const hidden = ts.ModifierFlags.Private | ts.ModifierFlags.Protected;
       const own = (member.declarations ?? []).some(
         (at) =>
-          !at.getSourceFile().fileName.includes("/typescript/lib/") &&
+          !program.isSourceFileDefaultLibrary(at.getSourceFile()) &&
           !ts.getJSDocTags(at).some(({ tagName }) => tagName.text === "internal") &&
           !(ts.getCombinedModifierFlags(at) & hidden),
       );

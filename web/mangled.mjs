@@ -1,6 +1,6 @@
 // Finds the class members whose names the adapter's bundle and the script may shorten.
 import { readFile, readdir } from "node:fs/promises";
-import { join } from "node:path";
+import { dirname, join, resolve } from "node:path";
 import ts from "typescript";
 
 /** The classes that a page can reach. */
@@ -11,7 +11,7 @@ export const OF_SCRIPT = ["AnyPlayer", "AskedViewer", "Volunteer"];
 const INTERNAL_TYPES = "(engine.(?!types)|players.(?!figures|lookup|meter|urls))\\w+\\.ts$";
 
 async function textsIn(folder, pattern) {
-  const root = join(import.meta.dirname, folder);
+  const root = resolve(import.meta.dirname, folder);
   const names = (await readdir(root, { recursive: true })).filter((name) => pattern.test(name));
   return Promise.all(names.map((name) => readFile(join(root, name), "utf8")));
 }
@@ -22,7 +22,7 @@ async function textsIn(folder, pattern) {
  */
 export async function internalMembers(alsoExported = []) {
   const foreign = [
-    ...(await textsIn("node_modules/typescript/lib", /^lib\.(dom|es).*\.d\.ts$/)),
+    ...(await textsIn(dirname(ts.getDefaultLibFilePath({})), /^lib\.(dom|es).*\.d\.ts$/)),
     ...(await textsIn("node_modules/hls.js/dist", /^hls\.d\.ts$/)),
   ];
   const [members, kept] = [new Set(), new Set(foreign.join().match(/\w+(?=\??[:(<])/g))];

@@ -1,6 +1,6 @@
 /** Tests the codec with `proto/vectors/frames.json` and with random bytes. */
 import { readFileSync } from "node:fs";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   decodeFrame,

@@ -198,7 +198,9 @@ test("the script and its dependencies use newer APIs only after testing for them
   ]);
   expect(newerApis(read(SCRIPT))).toEqual([
     "CSSStyleSheet.CSSStyleSheet",
+    "String.prototype.isWellFormed",
     "Uint8Array.fromHex",
+    "Uint8Array.prototype.toHex",
     "reportError",
   ]);
 });

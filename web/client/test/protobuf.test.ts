@@ -1,6 +1,6 @@
 /** Compares the messages with those of `@bufbuild/protobuf`, made from the same `.proto` files. */
 import * as reference from "@bufbuild/protobuf";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import * as common from "../src/gen/espalier/v1/common_pb.js";
 import * as peer from "../src/gen/espalier/v1/peer_pb.js";

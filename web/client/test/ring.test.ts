@@ -1,5 +1,5 @@
 /** Tests which objects the ring keeps, and when it exceeds its limits. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { Ring } from "../src/engine/ring.js";
 import { initKey, segmentKey, type ObjectKey } from "../src/media/object.js";

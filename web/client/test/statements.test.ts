@@ -1,6 +1,6 @@
 /** Runs `proto/vectors/statements.json`. */
 import { readFileSync } from "node:fs";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { CHUNK_SIZE } from "../src/media/limits.js";
 import { verify } from "../src/media/noble.js";

@@ -8,7 +8,7 @@
  * events. Browsers verify signatures asynchronously, so the shell does this before it passes a
  * statement to the engine.
  */
-import { sha256 } from "@noble/hashes/sha2.js";
+import { _SHA256 } from "@noble/hashes/sha2.js";
 import * as wire from "../gen/espalier/wire/v1/wire_pb.js";
 import * as limits from "./limits.js";
 import { chunkSize, initKey, type ByteRange, type ObjectKey } from "./object.js";
@@ -386,4 +386,9 @@ function linesOf(lines: string[], name: string): string[] {
     if (!line.startsWith("#") || /[\r\n]/.test(line)) invalid(`${name} is malformed`);
   }
   return lines;
+}
+
+/** The library's own `sha256` has a second implementation for short inputs, which every page would have to load. */
+function sha256(bytes: Uint8Array): Uint8Array {
+  return new _SHA256().update(bytes).digest();
 }
