@@ -9,19 +9,15 @@ use anyhow::{Context as _, Result, bail};
 const BUILD: &str = "cargo build -p espalier-orchestrator -p espalier-signer \
                      -p espalier-peer -p espalier-cli";
 
-/// Returns the directory of the programs under test, which is the one that contains the test
-/// program.
+/// Returns the directory of the programs under test. It is that of the test program's profile, which
+/// cargo marks with a lock file.
 ///
 /// # Errors
-/// When the path of the test program cannot be read.
+/// When the test program is not in a directory of cargo.
 pub fn directory() -> Result<PathBuf> {
     let test = env::current_exe().context("the test's own path")?;
-    let parent = test.parent().context("the test's own directory")?;
-    Ok(if parent.ends_with("deps") {
-        parent.parent().context("the target directory")?.to_path_buf()
-    } else {
-        parent.to_path_buf()
-    })
+    let profile = test.ancestors().find(|directory| directory.join(".cargo-lock").exists());
+    Ok(profile.with_context(|| format!("{} is not in `target`", test.display()))?.to_path_buf())
 }
 
 /// Returns the path of a program under test.
