@@ -88,7 +88,7 @@ impl OriginHeaders {
             if RESERVED.contains(&known.as_str()) {
                 return Err(BadHeaders::Reserved(shown()));
             }
-            let mut secret = HeaderValue::from_str(value)
+            let mut secret = HeaderValue::from_bytes(value.as_bytes())
                 .ok()
                 .filter(|value| !value.is_empty())
                 .ok_or_else(|| BadHeaders::Value(shown()))?;

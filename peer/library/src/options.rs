@@ -89,7 +89,8 @@ impl Options {
 /// Parses the headers that an app adds to its player's requests. An error shows no value, which may be secret.
 pub(crate) fn headers(pairs: &[(String, String)]) -> Result<HeaderMap, Failure> {
     let parse = |(name, value): &(String, String)| {
-        let header = name.parse::<HeaderName>().ok().zip(value.parse().ok());
+        // Only the conversion from bytes accepts a value that is not ASCII.
+        let header = name.parse::<HeaderName>().ok().zip(value.as_bytes().try_into().ok());
         header.ok_or_else(|| Failure::argument(format!("the header `{name}` is not valid")))
     };
     pairs.iter().map(parse).collect()
@@ -108,4 +109,16 @@ fn one_of<T: Copy>(value: &str, choices: &[(&str, T)]) -> Result<T, String> {
         let names: Vec<_> = choices.iter().map(|it| it.0).collect();
         format!("{value:?} is none of {}", names.join(", "))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_header_may_have_letters_beyond_ascii_but_no_line_break() {
+        let of = |value: &str| headers(&[("X-Viewer".to_owned(), value.to_owned())]).ok();
+        assert_eq!(of("Zoë").unwrap()["x-viewer"].as_bytes(), "Zoë".as_bytes());
+        assert!(of("a\nb").is_none());
+    }
 }

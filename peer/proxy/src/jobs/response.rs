@@ -37,7 +37,9 @@ impl Head {
 
 /// Leaves out values that no header can have.
 pub(super) fn header_map<'a>(fields: impl IntoIterator<Item = (HeaderName, &'a str)>) -> HeaderMap {
-    fields.into_iter().filter_map(|(name, value)| Some((name, value.parse().ok()?))).collect()
+    // Only the conversion from bytes accepts a value that is not ASCII.
+    let field = |(name, value): (_, &str)| Some((name, value.as_bytes().try_into().ok()?));
+    fields.into_iter().filter_map(field).collect()
 }
 
 /// Returns the head of the response to a request with this `Range`, and the bytes that it announces.
