@@ -77,6 +77,8 @@ fn header(line: &str) -> Result<(String, String), HeaderError> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -90,8 +92,8 @@ mod tests {
             read.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
         let expected = [("Cookie", "a=b; c=d"), ("X-Key", "e:f"), ("Authorization", "Bearer x")];
         assert_eq!(read, expected);
-        assert!(matches!(header_lines(&["secret".to_owned()]), Err(HeaderError::Form)));
-        assert!(matches!(header_lines(&words[..1]), Err(HeaderError::File { .. })));
+        assert_matches!(header_lines(&["secret".to_owned()]), Err(HeaderError::Form));
+        assert_matches!(header_lines(&words[..1]), Err(HeaderError::File { .. }));
     }
 
     fn read(name: &str, content: &[u8]) -> Result<Vec<(String, String)>, HeaderError> {
@@ -124,7 +126,7 @@ mod tests {
     fn a_file_without_headers_is_refused() {
         for content in ["", " \r\n\n", "\u{feff}"] {
             let read = read("empty", content.as_bytes());
-            assert!(matches!(read, Err(HeaderError::Empty(_))), "{content:?}: {read:?}");
+            assert_matches!(read, Err(HeaderError::Empty(_)), "{content:?}: {read:?}");
         }
     }
 }

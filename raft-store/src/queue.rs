@@ -260,6 +260,8 @@ impl Inner {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use futures::FutureExt;
 
     use super::*;
@@ -343,7 +345,7 @@ mod tests {
         let committed = Op::Committed(vec![1]);
         queue.enter(1, epoch, committed, None).expect("entered");
         queue.end(StoreError::Closed);
-        assert!(matches!(queue.enter(1, epoch, append(1), None), Err(StoreError::Closed)));
+        assert_matches!(queue.enter(1, epoch, append(1), None), Err(StoreError::Closed));
         assert_eq!(take(&queue), [(1, append(0)), (1, Op::Committed(vec![1]))]);
         assert!(queue.take(false).now_or_never().expect("ready").is_none());
     }
@@ -353,7 +355,7 @@ mod tests {
         let queue = queue();
         let old = queue.open_lane(1);
         let new = queue.open_lane(1);
-        assert!(matches!(queue.enter(1, old, append(0), None), Err(StoreError::Superseded(1))));
+        assert_matches!(queue.enter(1, old, append(0), None), Err(StoreError::Superseded(1)));
         queue.enter(1, new, append(0), None).expect("entered");
     }
 }

@@ -160,6 +160,8 @@ impl Hints {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     const NOW: Duration = Duration::ZERO;
@@ -241,7 +243,7 @@ mod tests {
     fn an_init_section_comes_first_once_hints_have_proven_right() {
         let mut hints = Hints::default();
         hints.read(Some(file("0")), Some(file("init")));
-        assert!(matches!(hints.start(RequestId(0), NOW), Some(Follow::Part(_))));
+        assert_matches!(hints.start(RequestId(0), NOW), Some(Follow::Part(_)));
         assert!(hints.take("0", None).is_some());
         hints.judge(true, NOW);
         prove(&mut hints, 1);

@@ -154,6 +154,8 @@ fn write_and_rename(path: &Path, bytes: &[u8]) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -175,7 +177,7 @@ mod tests {
         let path = folder.path().join("key.pem");
         load_or_create_key(&path).expect("a key");
         fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).expect("its owner");
-        assert!(matches!(load_or_create_key(&path), Err(StoreError::Mode { mode: 0o644, .. })));
+        assert_matches!(load_or_create_key(&path), Err(StoreError::Mode { mode: 0o644, .. }));
     }
 
     #[test]
@@ -184,8 +186,8 @@ mod tests {
         let (key, state) = (folder.path().join("key"), folder.path().join("key.state"));
         replace(&key, b"no key").expect("written");
         replace(&state, b"{\"tracks\":").expect("written");
-        assert!(matches!(load_or_create_key(&key), Err(StoreError::Key { .. })));
-        assert!(matches!(load_state(&state), Err(StoreError::State { .. })));
+        assert_matches!(load_or_create_key(&key), Err(StoreError::Key { .. }));
+        assert_matches!(load_state(&state), Err(StoreError::State { .. }));
         assert_eq!(fs::read(&key).expect("a file"), b"no key");
         assert_eq!(state_path(&key), state);
     }

@@ -150,6 +150,8 @@ impl Allowance {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);
@@ -222,6 +224,6 @@ mod tests {
         };
         futures::future::join_all([false, false, false, false, true].map(&request)).await;
         let place = order.lock().expect("the order").iter().position(|is_urgent| *is_urgent);
-        assert!(matches!(place, Some(0 | 1)), "{place:?}");
+        assert_matches!(place, Some(0 | 1));
     }
 }

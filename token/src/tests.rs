@@ -1,6 +1,7 @@
 //! Issues and verifies tokens with every type of key, and checks every reason for refusal.
 
 use core::time::Duration;
+use std::assert_matches;
 use std::time::SystemTime;
 
 use base64::Engine as _;
@@ -231,25 +232,24 @@ fn keys_of_the_wrong_kind_are_refused() {
         "",
         "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n",
     ] {
-        assert!(
-            matches!(IssuerKey::from_pem(pem.as_bytes()), Err(KeyError::NotAPrivateKey)),
+        assert_matches!(
+            IssuerKey::from_pem(pem.as_bytes()),
+            Err(KeyError::NotAPrivateKey),
             "{pem}"
         );
     }
     for pem in [ED_PRIVATE, EC_PRIVATE, P384_PUBLIC, "rubbish"] {
-        assert!(
-            matches!(VerifierKey::from_pem(pem.as_bytes()), Err(KeyError::NotAPublicKey)),
+        assert_matches!(
+            VerifierKey::from_pem(pem.as_bytes()),
+            Err(KeyError::NotAPublicKey),
             "{pem}"
         );
     }
-    assert!(matches!(
-        IssuerKey::from_secret(b"short"),
-        Err(KeyError::SecretTooShort { length: 5 })
-    ));
-    assert!(matches!(
+    assert_matches!(IssuerKey::from_secret(b"short"), Err(KeyError::SecretTooShort { length: 5 }));
+    assert_matches!(
         VerifierKey::from_secret(b"short"),
         Err(KeyError::SecretTooShort { length: 5 })
-    ));
+    );
 }
 
 #[test]
@@ -268,10 +268,7 @@ fn the_final_line_break_of_a_secret_file_is_ignored() {
     let token =
         issue(&IssuerKey::from_pem_file(&pem).unwrap(), &claims(Duration::from_secs(60))).unwrap();
     assert!(verify(&[VerifierKey::from_pem_file(&public).unwrap()], &token).is_ok());
-    assert!(matches!(
-        IssuerKey::from_pem_file(dir.path().join("none")),
-        Err(KeyError::Read { .. })
-    ));
+    assert_matches!(IssuerKey::from_pem_file(dir.path().join("none")), Err(KeyError::Read { .. }));
 }
 
 #[test]

@@ -5,6 +5,7 @@
 //! output of their command line just before. They must never be created anew, because users have
 //! such data.
 
+use std::assert_matches;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -179,7 +180,7 @@ async fn opens_whole(set: &str) {
     let token = fs::read_to_string(opened.set.join("viewer.token")).unwrap();
     let refused = refusal(&opened.endpoint, &token).await;
     let reason = refused.as_ref().map(|(_, reason)| reason.as_str());
-    assert!(matches!(reason, None | Some("TOKEN_EXPIRED")), "{refused:?}");
+    assert_matches!(reason, None | Some("TOKEN_EXPIRED"), "{refused:?}");
     let (head, signature) = token.trim().rsplit_once('.').unwrap();
     let forged: String = signature.chars().rev().collect();
     let refused = refusal(&opened.endpoint, &format!("{head}.{forged}")).await;

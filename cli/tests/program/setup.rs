@@ -1,5 +1,6 @@
 //! Tests `espalier setup --files`. The scene `setup` in `testing/browser` has the real services.
 
+use std::assert_matches;
 use std::fs;
 use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
@@ -34,7 +35,7 @@ fn the_key_is_secret_and_stays_and_foreign_files_are_kept() {
     assert!(!fs::read_to_string(path("Caddyfile")).unwrap().contains(&key));
     assert_eq!(fs::metadata(path("stream.key")).unwrap().permissions().mode() & 0o777, 0o600);
     assert_eq!(run(&[]), first);
-    assert!(matches!(run(&["--new-key"]), (0, text) if !text.contains(&key)));
+    assert_matches!(run(&["--new-key"]), (0, text) if !text.contains(&key));
 
     for (more, is_set) in [(&["--capacity=250"][..], true), (&[], true), (&["--capacity=0"], false)]
     {

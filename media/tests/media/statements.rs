@@ -3,6 +3,7 @@
 //! `ESPALIER_WRITE_VECTORS=1 cargo test -p espalier-media statements` writes the vectors
 //! anew. Without the variable, the test checks that the file is up to date.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -187,7 +188,7 @@ fn statements_beyond_their_limits_are_neither_signed_nor_read() {
     );
     assert_eq!(object(&|d| d.duration = Duration::from_secs(901)), invalid(Exceeds("duration")));
     let too_long = object(&|d| d.lines = long(9, 16_000));
-    assert!(matches!(too_long, Err(SignError::TooLong(length)) if length > MAX_STATEMENT_LEN));
+    assert_matches!(too_long, Err(SignError::TooLong(length)) if length > MAX_STATEMENT_LEN);
 
     let track = |change: &dyn Fn(&mut MasterHeader)| {
         let mut master = master();

@@ -347,6 +347,8 @@ fn may_leave(
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use espalier_orchestrator_core::state::{ClusterRecord, LogPosition, MetaEntry};
 
     use super::*;
@@ -406,8 +408,8 @@ mod tests {
         assert_eq!(joining(&state, "n2:7301").unwrap(), Some(NodeId(2)));
         assert_eq!(joining(&state, "n9:7301").unwrap(), None);
         let present = joining(&state, "n1:7301");
-        assert!(matches!(present, Err(ChangeError::Present { node: 1, .. })));
+        assert_matches!(present, Err(ChangeError::Present { node: 1, .. }));
         let leaving = joining(&state, "n3:7301");
-        assert!(matches!(leaving, Err(ChangeError::NotInService { node: 3, .. })));
+        assert_matches!(leaving, Err(ChangeError::NotInService { node: 3, .. }));
     }
 }

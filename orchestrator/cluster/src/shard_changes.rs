@@ -112,6 +112,8 @@ impl From<ProposeError> for MetaError {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use espalier_orchestrator_core::state::{Outcome, encode_outcomes};
 
     use super::*;
@@ -126,10 +128,10 @@ mod tests {
         .map(Err);
         let after = |outcomes: &[Outcome]| check(&encode_outcomes(outcomes));
         assert!(after(&[Ok(()), Ok(())]).is_ok());
-        assert!(matches!(after(&[term]), Err(MetaError::Unavailable)));
-        assert!(matches!(after(&[gap, etag]), Err(MetaError::Unknown)));
+        assert_matches!(after(&[term]), Err(MetaError::Unavailable));
+        assert_matches!(after(&[gap, etag]), Err(MetaError::Unknown));
         let refused = after(&[Ok(()), etag]);
-        assert!(matches!(refused, Err(MetaError::Refused(Refusal::Etag))));
-        assert!(matches!(check(&[]), Err(MetaError::Answer)));
+        assert_matches!(refused, Err(MetaError::Refused(Refusal::Etag)));
+        assert_matches!(check(&[]), Err(MetaError::Answer));
     }
 }

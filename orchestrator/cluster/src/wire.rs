@@ -85,6 +85,8 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, WireError> 
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use crate::groups::Command;
     use openraft::raft::StreamAppendError;
     use openraft::vote::{RaftLeaderId, RaftVote};
@@ -149,7 +151,7 @@ mod tests {
             assert!(decode::<Append>(&good[..cut]).is_err(), "cut to {cut}");
         }
         let longer = [&good[..], b"x"].concat();
-        assert!(matches!(decode::<Append>(&longer), Err(WireError::Garbled(_))));
+        assert_matches!(decode::<Append>(&longer), Err(WireError::Garbled(_)));
         let newer = [&[2], &good[1..]].concat();
         assert_eq!(decode::<Append>(&newer).err(), Some(WireError::Version { found: 2 }));
     }

@@ -147,12 +147,14 @@ fn trusting(ca: Option<&Path>) -> Result<ClientTlsConfig, EndpointError> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
     fn only_http_uris_with_a_host_are_dialled() {
         for bad in ["", "127.0.0.1:7300", "ftp://host", "http://", "not a uri"] {
-            assert!(matches!(parse(bad, None), Err(EndpointError::Uri(_))), "{bad}");
+            assert_matches!(parse(bad, None), Err(EndpointError::Uri(_)), "{bad}");
         }
         assert!(parse("http://127.0.0.1:7300", None).is_ok());
     }

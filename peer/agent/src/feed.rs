@@ -218,6 +218,7 @@ fn interpret(message: v1::FeedMessage) -> Option<FeedEvent> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::pin::Pin;
 
     use espalier_proto::v1::signer_service_server::{SignerService, SignerServiceServer};
@@ -297,19 +298,19 @@ mod tests {
             };
             event
         };
-        assert!(matches!(next().await, FeedEvent::Opened));
+        assert_matches!(next().await, FeedEvent::Opened);
         speaks.send(caught_up()).await.unwrap();
-        assert!(matches!(next().await, FeedEvent::CaughtUp));
+        assert_matches!(next().await, FeedEvent::CaughtUp);
         // The other feed is still open. So the engine gets no `Lost` now, and no `Opened` when the
         // first signer is back.
         drop(silent);
         let again = within(at_one.recv()).await;
         again.send(caught_up()).await.unwrap();
-        assert!(matches!(next().await, FeedEvent::CaughtUp));
+        assert_matches!(next().await, FeedEvent::CaughtUp);
         nodes.send_replace(Vec::new());
         drop(again);
         drop(speaks);
-        assert!(matches!(next().await, FeedEvent::Lost));
+        assert_matches!(next().await, FeedEvent::Lost);
         drop(plan);
         tokio::time::timeout(Duration::from_secs(60), running).await.unwrap().unwrap();
     }

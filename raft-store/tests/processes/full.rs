@@ -5,6 +5,7 @@
 //! The tests use a small tmpfs in its own mount namespace. They need the program `unshare`, and
 //! either root or user namespaces.
 
+use std::assert_matches;
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -106,7 +107,7 @@ pub(crate) async fn fill_and_free_disk(dir: &Path, reserve: u64) {
     }
 
     let health = in_time("a full disk", store.health_changed(Health::Normal)).await;
-    assert!(matches!(&health, Health::Full(what) if !what.is_empty()), "{health:?}");
+    assert_matches!(&health, Health::Full(what) if !what.is_empty());
     let commits = store.figures().commits;
     // Opening a group waits until all earlier operations are on the disk. The timeout is long
     // enough for several attempts of the writer.
@@ -114,7 +115,7 @@ pub(crate) async fn fill_and_free_disk(dir: &Path, reserve: u64) {
     let waited = tokio::time::timeout(Duration::from_millis(500), &mut late).await;
     assert!(waited.is_err(), "nothing is acknowledged on a full disk");
     assert_eq!(store.figures().commits, commits, "nothing is committed on a full disk");
-    assert!(matches!(store.health(), Health::Full(_)));
+    assert_matches!(store.health(), Health::Full(_));
     if reserve > 0 {
         refuses_a_snapshot(&store);
     }
@@ -144,7 +145,7 @@ pub(crate) async fn fill_and_free_disk(dir: &Path, reserve: u64) {
 async fn well(store: &Store) {
     let mut health = store.health();
     while health != Health::Normal {
-        assert!(matches!(health, Health::Full(_)), "{health:?}");
+        assert_matches!(health, Health::Full(_));
         health = store.health_changed(health).await;
     }
 }
@@ -160,7 +161,7 @@ fn opening_says_that_it_is_full(dir: &Path, home: &Path) {
     let filler = fill_disk(dir, MIB);
     let options = StoreOptions { reserve_bytes: 4 * MIB, ..options() };
     let error = Store::open(home, &options).expect_err("no room");
-    assert!(matches!(error, OpenError::Full { .. }), "{error}");
+    assert_matches!(error, OpenError::Full { .. });
     fs::remove_file(filler).expect("removed");
     Store::open(home, &options).expect("opened when there is room").close();
 }

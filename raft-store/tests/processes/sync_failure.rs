@@ -2,6 +2,7 @@
 //!
 //! The test program replaces `fdatasync` with a function that can be made to fail.
 
+use std::assert_matches;
 use std::io;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -46,14 +47,14 @@ pub(crate) async fn fail_to_sync() {
     REFUSE.store(true, Ordering::SeqCst);
     let refused = append(&mut log, vec![entry(1, 1, vec![2])]).await;
     assert!(refused.is_err(), "an append was acknowledged without a sync");
-    assert!(matches!(store.health(), Health::Failed(_)), "{:?}", store.health());
+    assert_matches!(store.health(), Health::Failed(_), "{:?}", store.health());
 
     // The store must stay failed. A later successful sync does not show whether the data of the
     // failed one were written.
     REFUSE.store(false, Ordering::SeqCst);
     let later = log.save_vote(&vote(2)).await.expect_err("the store has failed");
     let source = io::Error::into_inner(later).expect("has a source");
-    assert!(matches!(source.downcast_ref(), Some(StoreError::Failed(_))), "{source}");
+    assert_matches!(source.downcast_ref(), Some(StoreError::Failed(_)), "{source}");
     assert!(append_later(&mut log, vec![entry(1, 2, vec![3])]).await.is_err());
     drop(store);
 
@@ -61,7 +62,7 @@ pub(crate) async fn fail_to_sync() {
     let elsewhere = tempfile::tempdir().expect("a directory");
     for path in [dir.path(), elsewhere.path()] {
         let error = Store::open(path, &options()).expect_err("syncs are refused");
-        assert!(matches!(error, OpenError::SyncIneffective { .. }), "{error}");
+        assert_matches!(error, OpenError::SyncIneffective { .. });
     }
     REFUSE.store(false, Ordering::SeqCst);
 

@@ -1,6 +1,7 @@
 //! Opens damaged stores. Each must either be refused with an error that says what to do, or still
 //! contain all its data.
 
+use std::assert_matches;
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -234,7 +235,7 @@ fn a_missing_store_is_only_created_if_allowed() {
     let had_one = StoreOptions { create: false, ..options() };
     for path in [dir.path().to_owned(), dir.path().join("gone")] {
         let error = Store::open(&path, &had_one).expect_err("there is none");
-        assert!(matches!(error, OpenError::Absent { .. }), "{error}");
+        assert_matches!(error, OpenError::Absent { .. });
         assert!(error.to_string().contains("under a new id"), "{error}");
     }
 }
@@ -243,7 +244,7 @@ fn a_missing_store_is_only_created_if_allowed() {
 fn a_store_in_use_is_not_opened_twice() {
     let scratch = Scratch::new();
     let error = Store::open(scratch.dir.path(), &options()).expect_err("it is open");
-    assert!(matches!(error, OpenError::InUse { .. }), "{error}");
+    assert_matches!(error, OpenError::InUse { .. });
 }
 
 #[test]
@@ -262,7 +263,7 @@ fn a_store_with_a_newer_format_is_refused_unchanged() {
     let database = scratch.dir.path().join("log/db");
     fs::write(&database, b"newer").expect("written");
     let error = Store::open(scratch.dir.path(), &options()).expect_err("newer");
-    assert!(matches!(error, OpenError::NewerFormat { found: 9, .. }), "{error}");
+    assert_matches!(error, OpenError::NewerFormat { found: 9, .. });
     assert_eq!(fs::read(&database).expect("readable"), b"newer");
 }
 
@@ -277,7 +278,7 @@ fn a_raised_format_is_kept_and_refuses_older_programs() {
     drop(store);
     let reads = |format| StoreOptions { format, ..options() };
     let older = Store::open(scratch.dir.path(), &reads(2)).expect_err("newer");
-    assert!(matches!(older, OpenError::NewerFormat { found: 3, known: 2, .. }), "{older}");
+    assert_matches!(older, OpenError::NewerFormat { found: 3, known: 2, .. });
     let again = Store::open(scratch.dir.path(), &reads(3)).expect("opens");
     assert_eq!(again.format(), 3);
 }

@@ -3,6 +3,7 @@
 //! The model has a list of states, one for each operation. After a crash, the group must be in one
 //! of the states since the last acknowledged operation.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -329,7 +330,7 @@ fn a_full_simulated_disk_only_delays_appends() {
         disk.set_full(true);
         let late = append_later(&mut logs[0], vec![entry(1, 0, vec![])]).await.expect("entered");
         let health = store.health_changed(espalier_raft_store::Health::Normal).await;
-        assert!(matches!(health, espalier_raft_store::Health::Full(_)));
+        assert_matches!(health, espalier_raft_store::Health::Full(_));
         disk.set_full(false);
         late.await.expect("acknowledged");
         assert_eq!(store.health(), espalier_raft_store::Health::Normal);

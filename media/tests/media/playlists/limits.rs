@@ -1,5 +1,7 @@
 //! Tests playlists that are short, but grow while they are parsed. `testing/fuzz/` measures their memory.
 
+use std::assert_matches;
+
 use espalier_media::hls::{self, PlaylistError, Variables};
 use espalier_media::limits::{MAX_PLAYLIST_LINES, MAX_SEGMENTS, MAX_TRACKS};
 
@@ -50,10 +52,8 @@ fn a_playlist_that_grows_is_refused_with_the_cause() {
     ];
     for (path, lines, cause) in table {
         let error = hls::parse(format!("{HEAD}{lines}").as_bytes(), &base(path)).map(drop);
-        assert!(
-            matches!(error, Err(PlaylistError::Exceeds(what)) if what.contains(cause)),
-            "{lines:.60}: {error:?}"
-        );
+        assert_matches!(error, Err(PlaylistError::Exceeds(what)) if what.contains(cause),
+            "{lines:.60}: {error:?}");
     }
 }
 
@@ -62,7 +62,7 @@ fn a_proxy_refuses_it_too() {
     let text = HEAD.to_owned() + &SEGMENT.repeat(5_000);
     let same = |_, uri: &str| Some(uri.to_owned());
     let rewritten = hls::rewrite(text.as_bytes(), &base(7_000), &Variables::new(), None, same);
-    assert!(matches!(rewritten, Err(PlaylistError::Exceeds(_))));
+    assert_matches!(rewritten, Err(PlaylistError::Exceeds(_)));
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn delta_updates_do_not_add_up_beyond_the_limit() {
         update.map(|update| update.playlist)
     };
     let second = update(10_000, update(0, None).ok()).expect("60 MB");
-    assert!(matches!(update(20_000, Some(second)), Err(PlaylistError::Exceeds(_))));
+    assert_matches!(update(20_000, Some(second)), Err(PlaylistError::Exceeds(_)));
 }
 
 #[test]

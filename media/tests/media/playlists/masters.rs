@@ -1,5 +1,7 @@
 //! Tests of master playlists.
 
+use std::assert_matches;
+
 use espalier_media::hls::{self, Playlist, PlaylistError, Variables, render_master};
 use espalier_media::{MasterHeader, Track, TrackIndex, TrackKind};
 
@@ -129,15 +131,15 @@ fn tags_of_media_playlists_are_left_out_of_a_master_playlist() {
 
 #[test]
 fn master_and_media_playlists_are_distinguished() {
-    assert!(matches!(hls::parse(MASTER.as_bytes(), BASE), Ok(Playlist::Master(_))));
-    assert!(matches!(hls::parse(TS.as_bytes(), BASE), Ok(Playlist::Media(_))));
+    assert_matches!(hls::parse(MASTER.as_bytes(), BASE), Ok(Playlist::Master(_)));
+    assert_matches!(hls::parse(TS.as_bytes(), BASE), Ok(Playlist::Media(_)));
     let wrong = hls::parse_media_playlist(MASTER.as_bytes(), BASE, &Variables::new());
     assert_eq!(wrong, Err(PlaylistError::WrongKind("master playlist")));
     // The first tag decides.
     let mixed = format!("{MASTER}#EXTINF:2,\na.ts\n");
-    assert!(matches!(hls::parse(mixed.as_bytes(), BASE), Ok(Playlist::Master(_))));
+    assert_matches!(hls::parse(mixed.as_bytes(), BASE), Ok(Playlist::Master(_)));
     let mixed = format!("{TS}#EXT-X-STREAM-INF:BANDWIDTH=1\na.m3u8\n");
-    assert!(matches!(hls::parse(mixed.as_bytes(), BASE), Ok(Playlist::Media(_))));
+    assert_matches!(hls::parse(mixed.as_bytes(), BASE), Ok(Playlist::Media(_)));
 }
 
 #[test]

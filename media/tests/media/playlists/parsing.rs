@@ -1,5 +1,6 @@
 //! Tests that media playlists are read as players read them.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use espalier_media::hls::{self, PlaylistError, Variables};
@@ -69,7 +70,7 @@ fn each_kind_of_invalid_playlist_has_its_error() {
         Err(PlaylistError::Base)
     );
     let long = vec![b'#'; espalier_media::limits::MAX_PLAYLIST_LEN + 1];
-    assert!(matches!(hls::parse(&long, BASE), Err(PlaylistError::Exceeds(_))));
+    assert_matches!(hls::parse(&long, BASE), Err(PlaylistError::Exceeds(_)));
 }
 
 /// Returns the playlist of three segments with these lines before the second one.
@@ -251,7 +252,7 @@ fn variables_are_replaced_once() {
         "x".repeat(10_000),
         "#EXT-X-A:{$a}{$a}\n".repeat(10_000)
     );
-    assert!(matches!(hls::parse(bomb.as_bytes(), BASE), Err(PlaylistError::Exceeds(_))));
+    assert_matches!(hls::parse(bomb.as_bytes(), BASE), Err(PlaylistError::Exceeds(_)));
 }
 
 #[test]
@@ -291,5 +292,5 @@ fn addresses_in_any_tag_are_made_absolute() {
 fn too_many_segments_are_refused() {
     let mut text = "#EXTM3U\n#EXT-X-TARGETDURATION:1\n".to_owned();
     text += &"#EXTINF:1,\na\n".repeat(espalier_media::limits::MAX_SEGMENTS + 1);
-    assert!(matches!(hls::parse(text.as_bytes(), BASE), Err(PlaylistError::TooManySegments)));
+    assert_matches!(hls::parse(text.as_bytes(), BASE), Err(PlaylistError::TooManySegments));
 }

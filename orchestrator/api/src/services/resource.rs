@@ -66,6 +66,8 @@ pub async fn named_in<T>(
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -75,7 +77,7 @@ mod tests {
         for wrong in
             ["", "news", "channels/", "channels/News", "channel/news", "channels/a/b", &long]
         {
-            assert!(matches!(channel_id("name", wrong), Err(ChannelError::Invalid(_))), "{wrong}");
+            assert_matches!(channel_id("name", wrong), Err(ChannelError::Invalid(_)), "{wrong}");
         }
     }
 }

@@ -1,5 +1,6 @@
 //! `PeerService`: the admission of peers, and the messages of a session.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use espalier_orchestrator_node::config::{Limits, NodeConfig};
@@ -248,7 +249,7 @@ async fn deleting_a_channel_tells_its_peers_and_ends_their_sessions() {
             break notice;
         }
     };
-    assert!(matches!(notice.kind, Some(v1::notice::Kind::ChannelDeleted(_))));
+    assert_matches!(notice.kind, Some(v1::notice::Kind::ChannelDeleted(_)));
     assert_eq!(peer.end().await.code(), Code::Ok);
     node.node.shutdown().await;
 }
@@ -266,7 +267,7 @@ async fn a_node_announces_that_it_stops() {
             break notice;
         }
     };
-    assert!(matches!(notice.kind, Some(v1::notice::Kind::Drain(_))));
+    assert_matches!(notice.kind, Some(v1::notice::Kind::Drain(_)));
     // A peer that reattaches immediately must not be told that the channel does not exist.
     let again =
         session(&transport, Bearer::new(&token), vec![FromPeer::Open(open("news", 2))]).await;

@@ -1,5 +1,7 @@
 //! Peers in a tree: assignments, signals, and the topology as the API reports it.
 
+use std::assert_matches;
+
 use espalier_proto::v1;
 use espalier_proto::v1::node_message::Kind;
 use espalier_proto::v1::peer_message::Kind as FromPeer;
@@ -256,7 +258,7 @@ async fn signals_to_unlinked_peers_are_refused() {
     for (from, attempt) in [(hex(9), 4), (hex(1), 3)] {
         let refused = next_signal(&mut unlinked).await;
         assert_eq!((refused.peer, refused.attempt), (from, attempt));
-        assert!(matches!(refused.kind, Some(signal::Kind::Refused(_))));
+        assert_matches!(refused.kind, Some(signal::Kind::Refused(_)));
     }
     pair.node.node.shutdown().await;
 }

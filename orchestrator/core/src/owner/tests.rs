@@ -1,6 +1,7 @@
 //! Owners of a channel, one after the other, and the log of its shard.
 
 use core::time::Duration;
+use std::assert_matches;
 use std::sync::{Arc, Mutex};
 
 use espalier_protocol::{ChannelId, NodeId, PeerId, PeerProfile, PeerRole, SessionOpened};
@@ -202,7 +203,7 @@ fn a_new_policy_and_its_plan_are_one_entry() {
 fn settings_with_the_same_policy_are_proposed_without_a_plan() {
     let mut world = World::new();
     let (proposal, ops) = world.change("a", "b", PolicyDraft::default());
-    assert!(matches!(ops[..], [ShardOp::Update { .. }]), "{ops:?}");
+    assert_matches!(ops[..], [ShardOp::Update { .. }], "{ops:?}");
     let index = world.append(ops);
     world.handle(OwnerEvent::Proposed { proposal, index });
     assert_eq!((world.proposals(), world.owner.is_idle()), (vec![], true));

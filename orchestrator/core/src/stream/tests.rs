@@ -6,6 +6,7 @@
 )]
 
 use core::time::Duration;
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use espalier_protocol::{
@@ -114,7 +115,7 @@ fn the_end_of_a_superseded_session_does_not_remove_the_peer() {
     locations.change(key(3, 3), attached(7, 1, true));
     let (handled, sent) = events(&mut locations);
     assert_eq!(handled, []);
-    assert!(matches!(sent[..], [(3, ToGateway::Superseded { by: 2, .. })]));
+    assert_matches!(sent[..], [(3, ToGateway::Superseded { by: 2, .. })]);
 }
 
 #[test]
@@ -272,9 +273,9 @@ fn a_new_stream_sends_every_session_and_the_unacknowledged_changes() {
     assert_eq!(drain(&mut link, at(0)), [], "there is no stream");
     link.open_stream();
     let update = drain(&mut link, at(0));
-    assert!(matches!(update[0], ToOwner::Open { boot: 9, opening: 1, .. }));
-    assert!(matches!(update[1], ToOwner::Change { seq: 1, .. }));
-    assert!(matches!(update[3], ToOwner::Synced));
+    assert_matches!(update[0], ToOwner::Open { boot: 9, opening: 1, .. });
+    assert_matches!(update[1], ToOwner::Change { seq: 1, .. });
+    assert_matches!(update[3], ToOwner::Synced);
     let dead = PeerUpdate::Link(LinkReport {
         peer: PeerId(1),
         neighbour: PeerId(2),

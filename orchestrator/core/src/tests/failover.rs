@@ -1,5 +1,7 @@
 //! A new owner continues where the old one stopped.
 
+use std::assert_matches;
+
 use core::time::Duration;
 
 use PeerRole::{Consumer, Contributor};
@@ -50,7 +52,7 @@ fn a_newcomer_finds_the_tree_as_soon_as_its_parents_are_attached() {
     assert_eq!(world.row(50).source, Some(Source::Cdn), "no peer has a session");
     attach_all(&mut world);
     world.join(51, Consumer, 0);
-    assert!(matches!(world.row(51).source, Some(Source::Peer(_))));
+    assert_matches!(world.row(51).source, Some(Source::Peer(_)));
     let generation = world.assignment(51).generation;
     assert_eq!(generation.term, 2);
     assert!(generation > world.assignment(1).generation);
@@ -111,7 +113,7 @@ fn a_joining_peer_is_sent_its_assignment_again() {
     world.follows_assignments = false;
     world.join(20, Consumer, 0);
     let assigned = world.assignment(20).clone();
-    assert!(matches!(assigned.tracks[0].source, Some(Source::Peer(_))));
+    assert_matches!(assigned.tracks[0].source, Some(Source::Peer(_)));
     world.fail_over();
     world.sent.clear();
     attach_all(&mut world);
@@ -322,7 +324,7 @@ fn entries_after_a_lost_entry_are_refused() {
     assert_eq!(apply(10, &decided[0]), Ok(()));
     // The second entry never reaches the log.
     let refused = apply(11, &decided[2]);
-    assert!(matches!(refused, Err(Refusal::Gap { .. })), "{refused:?}");
+    assert_matches!(refused, Err(Refusal::Gap { .. }));
     // A rebuilt owner continues from the entries that are in the log.
     let mut engine = CellEngine::from_state(&state, 1, world.now);
     assert_eq!(engine.check(), []);

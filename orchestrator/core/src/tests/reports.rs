@@ -1,5 +1,7 @@
 //! Peers' reports about their sources and links, and their effect on the trees.
 
+use std::assert_matches;
+
 use PeerRole::{Consumer, Contributor};
 
 use super::world::*;
@@ -157,7 +159,7 @@ fn a_report_from_before_the_last_decision_is_ignored() {
     world.follows_assignments = false;
     let held = world.assignment(3).generation;
     let parent = world.row(3).source;
-    assert!(matches!(parent, Some(Source::Peer(_))));
+    assert_matches!(parent, Some(Source::Peer(_)));
     let Some(Source::Peer(lost)) = parent else { unreachable!() };
     world.leave(lost.0);
     let planned = world.row(3).source;
@@ -313,7 +315,7 @@ fn a_newcomer_whose_link_fails_gets_another_parent() {
     let Some(Source::Peer(parent)) = world.row(4).source else { panic!("no parent") };
     world.report_link(4, parent.0, LinkState::Failed);
     let next = world.row(4).source;
-    assert!(matches!(next, Some(Source::Peer(other)) if other != parent), "{next:?}");
+    assert_matches!(next, Some(Source::Peer(other)) if other != parent);
     assert!(world.assignment(parent.0).children.iter().all(|child| child.peer != peer(4)));
 }
 

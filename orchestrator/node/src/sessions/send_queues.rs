@@ -137,6 +137,8 @@ impl Drop for QueueGuard {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn call(session: &[u8], sequence: u64, messages: usize) -> v1::SendRequest {
@@ -170,7 +172,7 @@ mod tests {
             assert_eq!(read, queued, "{sequence} {count}");
         }
         let gap = queues.enqueue(&call(&name, 6, 1));
-        assert!(matches!(gap, Err(SessionError::SequenceGap { next: 5, sequence: 6 })));
+        assert_matches!(gap, Err(SessionError::SequenceGap { next: 5, sequence: 6 }));
         assert!(messages.try_recv().is_err());
     }
 
@@ -184,9 +186,9 @@ mod tests {
         assert_eq!(queues.enqueue(&call(&name, 65, 64)).unwrap(), SendOutcome::Here(129));
         assert_eq!(queues.enqueue(&call(&name, 129, 64)).unwrap(), SendOutcome::Here(130));
         let full = queues.enqueue(&call(&name, 130, 1));
-        assert!(matches!(full, Err(SessionError::Backlog)));
+        assert_matches!(full, Err(SessionError::Backlog));
         let many = queues.enqueue(&call(&name, 130, 65));
-        assert!(matches!(many, Err(SessionError::Invalid(_))));
+        assert_matches!(many, Err(SessionError::Invalid(_)));
     }
 
     #[test]
@@ -200,12 +202,12 @@ mod tests {
         elsewhere[7] = 4;
         for wrong in [&guess[..], &name[1..], b""] {
             let outcome = queues.enqueue(&call(wrong, 1, 1));
-            assert!(matches!(outcome, Err(SessionError::UnknownSession)), "{wrong:?}");
+            assert_matches!(outcome, Err(SessionError::UnknownSession), "{wrong:?}");
         }
         let outcome = queues.enqueue(&call(&elsewhere, 1, 1)).unwrap();
         assert_eq!(outcome, SendOutcome::There(NodeId(4)));
         drop(guard);
         let outcome = queues.enqueue(&call(&name, 1, 1));
-        assert!(matches!(outcome, Err(SessionError::UnknownSession)));
+        assert_matches!(outcome, Err(SessionError::UnknownSession));
     }
 }

@@ -1,5 +1,6 @@
 //! The public listener: TLS, health checks, reflection, and limits.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -58,7 +59,7 @@ async fn with_a_certificate_only_tls_is_accepted() {
 #[tokio::test]
 async fn an_invalid_certificate_prevents_the_start() {
     let error = espalier_orchestrator::start(with_tls("nonsense", KEY).into()).await.err();
-    assert!(matches!(error, Some(StartError::Tls(_))), "{error:?}");
+    assert_matches!(error, Some(StartError::Tls(_)));
 }
 
 #[tokio::test]
@@ -150,9 +151,9 @@ async fn silent_connections_without_a_token_are_limited_and_closed() {
     let mut refused = connect().await;
     let mut byte = [0];
     let quickly = tokio::time::timeout(Duration::from_secs(5), refused.read(&mut byte));
-    assert!(matches!(quickly.await, Ok(Ok(0) | Err(_))), "a fourth one is taken in");
+    assert_matches!(quickly.await, Ok(Ok(0) | Err(_)), "a fourth one is taken in");
     for stranger in &mut silent {
-        assert!(matches!(within(stranger.read(&mut byte)).await, Ok(0) | Err(_)));
+        assert_matches!(within(stranger.read(&mut byte)).await, Ok(0) | Err(_));
     }
     node.channels().list_channels(v1::ListChannelsRequest::default()).await.unwrap();
     node.node.shutdown().await;

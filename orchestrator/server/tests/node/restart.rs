@@ -1,5 +1,6 @@
 //! The state that survives when a process exits or is killed.
 
+use std::assert_matches;
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -238,7 +239,7 @@ async fn a_data_directory_is_locked_and_a_damaged_one_prevents_the_start() {
         .await
         .err()
         .expect("the directory is in use");
-    assert!(matches!(error, StartError::Store(_)), "{error}");
+    assert_matches!(error, StartError::Store(_));
     drop(first.transport);
     first.node.shutdown().await;
 
@@ -250,7 +251,7 @@ async fn a_data_directory_is_locked_and_a_damaged_one_prevents_the_start() {
     std::fs::write(&file, &good[..used / 2]).unwrap();
     let error =
         within(espalier_orchestrator::start(free.into())).await.err().expect("the file is damaged");
-    assert!(matches!(error, StartError::Cluster(_)), "{error}");
+    assert_matches!(error, StartError::Cluster(_));
     let source = std::error::Error::source(&error).unwrap().to_string();
     assert!(source.contains("damaged"), "{source}");
     std::fs::write(&file, &good).unwrap();

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -140,10 +141,8 @@ async fn errors_contain_the_status() {
     for (path, range, expected) in table {
         scene.fetch(path, range);
         let (_, _, end) = scene.outcome().await;
-        assert!(
-            matches!(end, FetchUpdate::Failed { status, .. } if status == expected),
-            "{path}: {end:?}"
-        );
+        assert_matches!(end, FetchUpdate::Failed { status, .. } if status == expected,
+            "{path}: {end:?}");
     }
 }
 

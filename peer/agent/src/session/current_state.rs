@@ -87,6 +87,8 @@ fn acknowledge(generation: v1::Generation) -> Kind {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn link(neighbour: &str, state: v1::LinkState) -> SessionRequest {
@@ -121,9 +123,9 @@ mod tests {
         }
         let told = state.messages();
         assert_eq!(told.len(), 3);
-        assert!(matches!(&told[0], Kind::SourceEvent(e) if e.state() == v1::SourceState::Flowing));
-        assert!(matches!(&told[1], Kind::LinkEvent(e) if e.state() == v1::LinkState::Dead));
-        assert!(matches!(&told[2], Kind::LinkEvent(e) if e.neighbour == "b"));
+        assert_matches!(&told[0], Kind::SourceEvent(e) if e.state() == v1::SourceState::Flowing);
+        assert_matches!(&told[1], Kind::LinkEvent(e) if e.state() == v1::LinkState::Dead);
+        assert_matches!(&told[2], Kind::LinkEvent(e) if e.neighbour == "b");
     }
 
     #[test]
@@ -135,7 +137,7 @@ mod tests {
         assert!(state.messages().is_empty());
         drop(state.absorb(SessionRequest::Acknowledge(generation(2))));
         let told = state.messages();
-        assert!(matches!(&told[..], [Kind::Acknowledge(a)] if a.generation == Some(generation(2))));
+        assert_matches!(&told[..], [Kind::Acknowledge(a)] if a.generation == Some(generation(2)));
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Tests the session against a small node with a real gRPC server.
 
+use std::assert_matches;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -223,17 +224,17 @@ async fn a_session_opens_reports_and_carries_both_directions() {
     assert_eq!((open.peer.as_str(), open.channel.as_str()), ("00000000000000aa", "demo"));
     assert_eq!((open.upload_bps, open.tracks), (5, vec!["v0".to_owned()]));
     assert!(open.ticket.is_empty() && open.held.is_empty());
-    assert!(matches!(peer.event().await, SessionEvent::Welcomed(w) if w.incarnation == 9));
+    assert_matches!(peer.event().await, SessionEvent::Welcomed(w) if w.incarnation == 9);
 
     attachment.say(node_message::Kind::Assignment(v1::Assignment::default())).await;
-    assert!(matches!(peer.event().await, SessionEvent::Assigned(_)));
+    assert_matches!(peer.event().await, SessionEvent::Assigned(_));
     attachment.say(node_message::Kind::Signal(v1::Signal::default())).await;
-    assert!(matches!(peer.event().await, SessionEvent::Signal(_)));
+    assert_matches!(peer.event().await, SessionEvent::Signal(_));
 
     let generation = v1::Generation { incarnation: 9, term: 1, index: 4 };
     peer.requests.send(SessionRequest::Acknowledge(generation)).await.unwrap();
     let said = attachment.next_said().await;
-    assert!(matches!(said, Kind::Acknowledge(a) if a.generation == Some(generation)));
+    assert_matches!(said, Kind::Acknowledge(a) if a.generation == Some(generation));
 
     peer.reports.send_replace(v1::Report { stalls: 3, ..v1::Report::default() });
     loop {
@@ -252,12 +253,12 @@ async fn a_returning_peer_brings_its_ticket_its_edges_and_its_current_states() {
     peer.opening(Held::default()).await;
     let mut attachment = node.attachment().await;
     attachment.open_and_welcome(b"ticket").await;
-    assert!(matches!(peer.event().await, SessionEvent::Welcomed(_)));
+    assert_matches!(peer.event().await, SessionEvent::Welcomed(_));
     peer.requests.send(source_event(v1::SourceState::Flowing)).await.unwrap();
-    assert!(matches!(attachment.next_said().await, Kind::SourceEvent(_)));
+    assert_matches!(attachment.next_said().await, Kind::SourceEvent(_));
 
     drop(attachment);
-    assert!(matches!(peer.event().await, SessionEvent::Detached));
+    assert_matches!(peer.event().await, SessionEvent::Detached);
     // Of the changes in the meantime, only the last state is sent.
     peer.requests.send(source_event(v1::SourceState::Repairing)).await.unwrap();
     peer.requests.send(source_event(v1::SourceState::Bypass)).await.unwrap();
@@ -286,9 +287,9 @@ async fn a_returning_peer_brings_its_ticket_its_edges_and_its_current_states() {
     };
     assert_eq!(open.held, [edge]);
     assert_eq!(open.generation.map(|it| it.index), Some(4));
-    assert!(matches!(peer.event().await, SessionEvent::Welcomed(_)));
+    assert_matches!(peer.event().await, SessionEvent::Welcomed(_));
     let said = attachment.next_said().await;
-    assert!(matches!(said, Kind::SourceEvent(e) if e.state() == v1::SourceState::Bypass));
+    assert_matches!(said, Kind::SourceEvent(e) if e.state() == v1::SourceState::Bypass);
 }
 
 #[tokio::test]
@@ -298,9 +299,9 @@ async fn a_node_that_cannot_read_the_ticket_gets_the_token_alone() {
     peer.opening(Held::default()).await;
     let mut attachment = node.attachment().await;
     attachment.open_and_welcome(b"ticket").await;
-    assert!(matches!(peer.event().await, SessionEvent::Welcomed(_)));
+    assert_matches!(peer.event().await, SessionEvent::Welcomed(_));
     drop(attachment);
-    assert!(matches!(peer.event().await, SessionEvent::Detached));
+    assert_matches!(peer.event().await, SessionEvent::Detached);
 
     peer.opening(Held::default()).await;
     let attachment = node.attachment().await;
@@ -309,7 +310,7 @@ async fn a_node_that_cannot_read_the_ticket_gets_the_token_alone() {
     peer.opening(Held::default()).await;
     let open = node.attachment().await.open_and_welcome(b"new").await;
     assert!(open.ticket.is_empty());
-    assert!(matches!(peer.event().await, SessionEvent::Welcomed(_)));
+    assert_matches!(peer.event().await, SessionEvent::Welcomed(_));
 }
 
 #[tokio::test]
@@ -326,7 +327,7 @@ async fn a_peer_that_missed_its_first_welcome_waits_until_its_id_is_free() {
     peer.opening(Held::default()).await;
     let mut attachment = node.attachment().await;
     attachment.open_and_welcome(b"ticket").await;
-    assert!(matches!(peer.event().await, SessionEvent::Welcomed(_)));
+    assert_matches!(peer.event().await, SessionEvent::Welcomed(_));
 }
 
 #[tokio::test]
@@ -336,7 +337,7 @@ async fn an_id_that_is_in_use_at_the_first_attempt_ends_the_session() {
     peer.opening(Held::default()).await;
     let attachment = node.attachment().await;
     attachment.to_peer.send(Err(Status::already_exists("in use"))).await.unwrap();
-    assert!(matches!(peer.end().await, SessionEnd::Refused { code: Code::AlreadyExists, .. }));
+    assert_matches!(peer.end().await, SessionEnd::Refused { code: Code::AlreadyExists, .. });
 }
 
 #[tokio::test]
@@ -347,9 +348,9 @@ async fn a_restarted_node_is_used_again() {
     peer.opening(Held::default()).await;
     let mut attachment = node.attachment().await;
     attachment.open_and_welcome(b"ticket").await;
-    assert!(matches!(peer.event().await, SessionEvent::Welcomed(_)));
+    assert_matches!(peer.event().await, SessionEvent::Welcomed(_));
     drop(node);
-    assert!(matches!(peer.event().await, SessionEvent::Detached));
+    assert_matches!(peer.event().await, SessionEvent::Detached);
     // The threads of the old node may use its port for a moment longer.
     let mut node = loop {
         if std::net::TcpListener::bind(address).is_ok() {
@@ -365,7 +366,7 @@ async fn a_restarted_node_is_used_again() {
         }
     };
     attachment.open_and_welcome(b"again").await;
-    assert!(matches!(peer.event().await, SessionEvent::Welcomed(_)));
+    assert_matches!(peer.event().await, SessionEvent::Welcomed(_));
 }
 
 #[tokio::test]
@@ -389,7 +390,7 @@ async fn a_token_that_no_header_may_carry_is_refused_without_asking() {
     let node = Node::start(any_port()).await;
     let mut peer = Peer::start(node.address, "line\nbreak", DEADLINE);
     peer.opening(Held::default()).await;
-    assert!(matches!(peer.end().await, SessionEnd::Refused { code: Code::InvalidArgument, .. }));
+    assert_matches!(peer.end().await, SessionEnd::Refused { code: Code::InvalidArgument, .. });
 }
 
 #[tokio::test]
@@ -405,7 +406,7 @@ async fn an_orchestrator_that_was_never_reached_is_given_up() {
     };
     let (end, ()) = within(futures::future::join(end, answering)).await;
     let end = end.unwrap();
-    assert!(matches!(end, SessionEnd::Unreachable { .. }), "{end:?}");
+    assert_matches!(end, SessionEnd::Unreachable { .. });
 }
 
 #[tokio::test]
@@ -415,10 +416,10 @@ async fn leaving_ends_the_session() {
     peer.opening(Held::default()).await;
     let mut attachment = node.attachment().await;
     attachment.open_and_welcome(b"ticket").await;
-    assert!(matches!(peer.event().await, SessionEvent::Welcomed(_)));
+    assert_matches!(peer.event().await, SessionEvent::Welcomed(_));
     peer.requests.send(SessionRequest::Leave).await.unwrap();
-    assert!(matches!(attachment.next_said().await, Kind::Leave(_)));
-    assert!(matches!(peer.end().await, SessionEnd::Left));
+    assert_matches!(attachment.next_said().await, Kind::Leave(_));
+    assert_matches!(peer.end().await, SessionEnd::Left);
 }
 
 #[tokio::test]
@@ -430,8 +431,8 @@ async fn a_deleted_channel_ends_the_session() {
     attachment.open_and_welcome(b"ticket").await;
     let deleted = v1::notice::Kind::ChannelDeleted(v1::ChannelDeleted {});
     attachment.say(node_message::Kind::Notice(v1::Notice { kind: Some(deleted) })).await;
-    assert!(matches!(peer.event().await, SessionEvent::Welcomed(_)));
-    assert!(matches!(peer.end().await, SessionEnd::ChannelDeleted));
+    assert_matches!(peer.event().await, SessionEvent::Welcomed(_));
+    assert_matches!(peer.end().await, SessionEnd::ChannelDeleted);
 }
 
 #[tokio::test]
@@ -441,7 +442,7 @@ async fn a_slow_engine_never_stops_the_session_from_taking_its_requests() {
     peer.opening(Held::default()).await;
     let mut attachment = node.attachment().await;
     attachment.open_and_welcome(b"ticket").await;
-    assert!(matches!(peer.event().await, SessionEvent::Welcomed(_)));
+    assert_matches!(peer.event().await, SessionEvent::Welcomed(_));
     // The engine takes no events, so its channel fills with the node's messages.
     let flood = attachment.to_peer.clone();
     tokio::spawn(async move {
@@ -455,7 +456,7 @@ async fn a_slow_engine_never_stops_the_session_from_taking_its_requests() {
     }
     for index in 0..500 {
         let said = attachment.next_said().await;
-        assert!(matches!(said, Kind::Acknowledge(a) if a.generation.unwrap().index == index));
+        assert_matches!(said, Kind::Acknowledge(a) if a.generation.unwrap().index == index);
     }
 }
 
@@ -468,16 +469,16 @@ async fn a_peer_whose_node_is_lost_goes_on_to_one_that_the_node_named() {
     let mut attachment = first.attachment().await;
     let nodes = [&first, &second];
     let one = attachment.open_and_name(b"ticket", &nodes).await;
-    assert!(matches!(peer.event().await, SessionEvent::Welcomed(_)));
+    assert_matches!(peer.event().await, SessionEvent::Welcomed(_));
 
     drop(first);
-    assert!(matches!(peer.event().await, SessionEvent::Detached));
+    assert_matches!(peer.event().await, SessionEvent::Detached);
     peer.opening(Held::default()).await;
     let mut attachment = second.attachment().await;
     let other = attachment.open_and_welcome(b"other").await;
     assert_eq!(&other.ticket[..], b"ticket");
     assert!(other.attempt > one.attempt, "of its sessions the later wins");
-    assert!(matches!(peer.event().await, SessionEvent::Welcomed(_)));
+    assert_matches!(peer.event().await, SessionEvent::Welcomed(_));
     let uri = peer.attached_to.borrow()[0].uri().to_string();
     assert_eq!(uri.trim_end_matches('/'), second.uri());
 }
@@ -490,7 +491,7 @@ async fn a_peer_that_does_not_reach_the_first_node_tries_the_next() {
     peer.opening(Held::default()).await;
     peer.opening(Held::default()).await;
     there.attachment().await.open_and_welcome(b"ticket").await;
-    assert!(matches!(peer.event().await, SessionEvent::Welcomed(_)));
+    assert_matches!(peer.event().await, SessionEvent::Welcomed(_));
 }
 
 #[tokio::test]
@@ -501,7 +502,7 @@ async fn a_peer_goes_away_from_a_node_that_is_about_to_stop_without_being_detach
     peer.opening(Held::default()).await;
     let mut attachment = first.attachment().await;
     attachment.open_and_name(b"ticket", &[&first, &second]).await;
-    assert!(matches!(peer.event().await, SessionEvent::Welcomed(_)));
+    assert_matches!(peer.event().await, SessionEvent::Welcomed(_));
 
     let drain = v1::notice::Kind::Drain(v1::Drain { within_ms: 200 });
     let notice = v1::Notice { kind: Some(drain) };
@@ -512,7 +513,7 @@ async fn a_peer_goes_away_from_a_node_that_is_about_to_stop_without_being_detach
     let mut other = second.attachment().await;
     assert!(!attachment.to_peer.is_closed(), "the old session is there");
     other.open_and_welcome(b"other").await;
-    assert!(matches!(peer.event().await, SessionEvent::Welcomed(_)));
+    assert_matches!(peer.event().await, SessionEvent::Welcomed(_));
     within(attachment.to_peer.closed()).await;
 }
 
@@ -523,7 +524,7 @@ async fn a_peer_that_knows_no_other_node_stays_to_the_end() {
     peer.opening(Held::default()).await;
     let mut attachment = node.attachment().await;
     attachment.open_and_name(b"ticket", &[&node]).await;
-    assert!(matches!(peer.event().await, SessionEvent::Welcomed(_)));
+    assert_matches!(peer.event().await, SessionEvent::Welcomed(_));
     let drain = v1::notice::Kind::Drain(v1::Drain { within_ms: 1 });
     let notice = v1::Notice { kind: Some(drain) };
     attachment.say(node_message::Kind::Notice(notice)).await;
@@ -554,7 +555,7 @@ async fn a_peer_observes_its_network_and_says_so_now_and_when_it_returns() {
     };
     assert_eq!(profile.nat(), v1::NatClass::Open);
     drop(attachment);
-    assert!(matches!(peer.event().await, SessionEvent::Detached));
+    assert_matches!(peer.event().await, SessionEvent::Detached);
     peer.opening(Held::default()).await;
     let open = node.attachment().await.open_and_welcome(b"").await;
     assert_eq!(open.profile.unwrap().nat(), v1::NatClass::Open);

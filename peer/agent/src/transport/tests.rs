@@ -3,6 +3,7 @@
 
 #![expect(clippy::wildcard_enum_match_arm, reason = "a test names the events that it expects")]
 
+use std::assert_matches;
 use std::collections::HashSet;
 use std::time::Duration;
 
@@ -190,7 +191,7 @@ async fn carries_frames_and_pings_both_ways() {
     }
     assert!(!child.link.send(&[&[0], &vec![0; MAX_MESSAGE_BYTES]]));
     child.link.ping(&[0; 1025]);
-    assert!(matches!(parent.closed().await, CloseReason::Failed(_)), "the ping is too large");
+    assert_matches!(parent.closed().await, CloseReason::Failed(_), "the ping is too large");
     a.shutdown().await;
     b.shutdown().await;
 }
@@ -427,27 +428,27 @@ async fn bad_signals_are_refused() {
     ];
     for json in malformed {
         let result = end.link.signal(candidate(json));
-        assert!(matches!(result, Err(SignalError::Malformed(_))), "{json}: {result:?}");
+        assert_matches!(result, Err(SignalError::Malformed(_)), "{json}: {result:?}");
     }
     let large = "x".repeat(MAX_CANDIDATE_BYTES + 1);
-    assert!(matches!(end.link.signal(candidate(&large)), Err(SignalError::Unexpected)));
+    assert_matches!(end.link.signal(candidate(&large)), Err(SignalError::Unexpected));
     assert_eq!(end.link.signal(Signal::OfferSdp(sdp.clone())), Err(SignalError::Unexpected));
     for _ in malformed.len()..MAX_CANDIDATES {
         assert_eq!(end.link.signal(candidate(good)), Ok(()));
     }
-    assert!(matches!(end.link.signal(candidate(good)), Err(SignalError::Unexpected)));
+    assert_matches!(end.link.signal(candidate(good)), Err(SignalError::Unexpected));
     assert_eq!(end.link.signal(candidate("")), Ok(()), "the end of candidates is no candidate");
     let large = "x".repeat(MAX_SDP_BYTES + 1);
-    assert!(matches!(
+    assert_matches!(
         end.link.signal(Signal::AnswerSdp(large.clone())),
         Err(SignalError::Unexpected)
-    ));
+    );
     assert_eq!(end.link.signal(Signal::AnswerSdp("garbage".to_owned())), Ok(()));
     assert_eq!(end.link.signal(Signal::AnswerSdp(sdp)), Err(SignalError::Unexpected));
-    assert!(matches!(end.closed().await, CloseReason::BadSignal(_)));
+    assert_matches!(end.closed().await, CloseReason::BadSignal(_));
     let (sender, events) = mpsc::channel(1);
     let mut end = End { link: a.open(LinkId(PeerId(0), 3), Some(large), sender), events };
-    assert!(matches!(end.closed().await, CloseReason::BadSignal(_)));
+    assert_matches!(end.closed().await, CloseReason::BadSignal(_));
     a.shutdown().await;
 }
 

@@ -1,5 +1,7 @@
 //! Tests origins that send invalid data, are slow, or cannot be reached.
 
+use std::assert_matches;
+
 use espalier_media::TrackIndex;
 use espalier_signer::{OriginState, Signer, SignerConfig, SignerState, StartError};
 
@@ -239,7 +241,7 @@ fn invalid_origins_are_refused() {
             state: SignerState::default(),
             client: espalier_signer::OriginClient::new(None).expect("a client"),
         };
-        assert!(matches!(Signer::start(config), Err(StartError::Origin(_))), "{uri}");
+        assert_matches!(Signer::start(config), Err(StartError::Origin(_)), "{uri}");
     }
 }
 

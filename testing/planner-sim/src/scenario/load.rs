@@ -181,6 +181,8 @@ impl Scenario {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -201,11 +203,11 @@ mod tests {
         ] {
             assert!(text.contains(from), "{from}");
             let error = Scenario::parse("changed", &text.replace(from, to)).unwrap_err();
-            assert!(matches!(error, ScenarioError::Impossible { .. }), "{error}");
+            assert_matches!(error, ScenarioError::Impossible { .. });
         }
         let unknown = text.replace("peers = ", "pears = ");
         let error = Scenario::parse("changed", &unknown).unwrap_err();
-        assert!(matches!(error, ScenarioError::Malformed { .. }), "{error}");
+        assert_matches!(error, ScenarioError::Malformed { .. });
         assert!(Scenario::load("no-such-scenario").is_err());
     }
 

@@ -101,6 +101,8 @@ fn make_dir(path: &Path) -> Result<(), StoreError> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use espalier_orchestrator_node::config::TokenHash;
 
@@ -109,7 +111,7 @@ mod tests {
         let temp = tempfile::tempdir().unwrap();
         let (key, token) = {
             let dir = DataDir::open(temp.path()).unwrap();
-            assert!(matches!(DataDir::open(temp.path()), Err(StoreError::InUse { .. })));
+            assert_matches!(DataDir::open(temp.path()), Err(StoreError::InUse { .. }));
             let key = dir.own_key().unwrap();
             (key, dir.admin_token().unwrap().unwrap())
         };

@@ -1,5 +1,6 @@
 //! Tests with sessions at one node and the owner at another, also while the ownership moves.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use espalier_proto::v1;
@@ -92,7 +93,7 @@ async fn peers_at_two_gateways_are_in_one_tree_and_signal_to_each_other() {
     offer(&unlinked, other, 9).await;
     let received = signal(&mut unlinked).await;
     assert_eq!((received.peer, received.attempt), (hex(other), 9));
-    assert!(matches!(received.kind, Some(signal::Kind::Refused(_))));
+    assert_matches!(received.kind, Some(signal::Kind::Refused(_)));
 
     let welcome = &child.welcome;
     assert_eq!(welcome.endpoints.len(), 2);

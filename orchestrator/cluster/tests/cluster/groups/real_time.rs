@@ -1,6 +1,7 @@
 //! Tests with three nodes on tokio: elections, failover, transfer, snapshots, and proposers that
 //! were deposed.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -158,7 +159,7 @@ fn a_deposed_leader_commits_nothing() {
         let after = cluster.write("kept").await;
         cluster.fabric.heal();
         let outcome = lost.await.unwrap();
-        assert!(matches!(outcome, Err(ProposeError::Unknown)), "{outcome:?}");
+        assert_matches!(outcome, Err(ProposeError::Unknown));
         cluster.converged(after.index).await;
         let commands: Vec<_> =
             cluster.running[&old].state().1.entries.into_iter().map(|entry| entry.1).collect();
@@ -234,7 +235,7 @@ fn an_entry_that_no_node_can_read_halts_the_group() {
         let (_, term) = cluster.leader().await;
         let group = &cluster.running[&1];
         let outcome = group.propose(term, Bytes::from_static(b"halt")).await;
-        assert!(matches!(outcome, Err(ProposeError::Unknown)), "{outcome:?}");
+        assert_matches!(outcome, Err(ProposeError::Unknown));
         cluster
             .until("the end", |cluster| {
                 let now = cluster.running[&1].current_leadership();

@@ -1,5 +1,7 @@
 //! Which first messages are accepted.
 
+use std::assert_matches;
+
 use super::*;
 
 fn open() -> v1::Open {
@@ -71,7 +73,7 @@ fn every_field_is_checked() {
 fn versions_must_overlap() {
     let newer = v1::Open { min_version: 2, max_version: 3, ..open() };
     let refused = check_open(newer, &Limits::default());
-    assert!(matches!(refused, Err(SessionError::Versions { .. })));
+    assert_matches!(refused, Err(SessionError::Versions { .. }));
     let both = v1::Open { min_version: 1, max_version: 3, ..open() };
     assert!(check_open(both, &Limits::default()).is_ok());
 }
