@@ -50,6 +50,38 @@ test("a viewer leaves if most bytes of its last twenty segments came too late", 
   expect(verdicts(false)).not.toContain(false);
 });
 
+/** Plays segments of 2 s for 20 minutes. Returns the seconds at which the viewer leaves and returns. */
+function changesWith(isLate: (second: number) => boolean): number[] {
+  const use = Object.assign(new Use(), { segmentMs: 2_000 });
+  const changes = [];
+  for (let second = 2, isIn = true; second < 1_200; second += 2) {
+    const now = (use.askedAt = second * 1_000);
+    if (isIn) use.timed(now, 1_000, isLate(second));
+    use.taken(now);
+    if (use.isNeeded(now, isIn) !== isIn) {
+      changes.push(second);
+      isIn = !isIn;
+    }
+  }
+  return changes;
+}
+
+test("a viewer stays if its segments come in time again before it has seen twenty", () => {
+  expect(changesWith((second) => second <= 28)).toEqual([]);
+});
+
+test("a viewer whose segments were late for a while returns soon, each time", () => {
+  expect(changesWith((second) => second % 600 > 100 && second % 600 < 130)).toEqual([
+    122, 138, 722, 738,
+  ]);
+});
+
+test("a viewer whose segments are always late tries briefly, and ever less often", () => {
+  const [first, ...later] = changesWith(() => true).map((at, i, all) => at - (all[i - 1] ?? 0));
+  expect(first).toBe(40);
+  expect(later).toEqual([16, 10, 30, 10, 60, 10, 120, 10, 240, 10, 300, 10, 300, 10]);
+});
+
 test("the first segments after a laptop's sleep do not make the viewer leave", () => {
   const use = Object.assign(new Use(), { segmentMs: 2_000 });
   const times = [0, 600_000, 606_000, 612_000];

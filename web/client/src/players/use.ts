@@ -9,6 +9,11 @@ const PATIENCE = { segments: 3, ms: 4_000 };
 const TRY_AGAIN_MS = { long: 300_000, short: 60_000 };
 /** How many of the latest segments show whether the tree is too late for the player. */
 const JUDGED = 20;
+/**
+ * Lateness often passes, as when a player refills its buffer after the encoder's restart. So the viewer soon tries
+ * again, for so many segments. The pause doubles with each try that fails.
+ */
+const LATE_TRY = { firstPauseMs: 15_000, segments: 5 };
 /** How long a viewer that receives no live stream stays for those behind it, after its buffer has played. */
 const LINGER_MS = 60_000;
 
@@ -28,6 +33,7 @@ export class Use {
   /** When the viewer left, the time until its next try, and whether a request brings it back sooner. */
   private left: { at: number; pause: number; mayReturn: boolean } | undefined;
   private latest: number[] = [];
+  private latePause = LATE_TRY.firstPauseMs;
   /** Whether the viewer left because it received most bytes twice. */
   isTooLate = false;
 
@@ -57,15 +63,18 @@ export class Use {
 
   /** Brings the next try forward, because an advertisement may have ended. */
   changed(): void {
-    if (this.left) this.left.pause = TRY_AGAIN_MS.short;
+    if (this.left) this.left.pause = Math.min(this.left.pause, TRY_AGAIN_MS.short);
   }
 
   /** Records whether a segment that the tree has came in time. */
   timed(now: number, bytes: number, isLate: boolean): void {
     this.latest = [...this.latest, isLate ? bytes : -bytes].slice(-JUDGED);
-    if (this.latest.length < JUDGED || this.latest.reduce((sum, one) => sum + one) <= 0) return;
-    [this.latest, this.isTooLate] = [[], true];
-    this.left = { at: now, pause: TRY_AGAIN_MS.long, mayReturn: false };
+    if (this.latest.reduce((sum, one) => sum + one) <= 0) this.latePause = LATE_TRY.firstPauseMs;
+    else if (isLate && this.latest.length === JUDGED) {
+      [this.latest, this.isTooLate] = [this.latest.slice(LATE_TRY.segments), true];
+      this.left = { at: now, pause: this.latePause, mayReturn: false };
+      this.latePause = Math.min(this.latePause * 2, TRY_AGAIN_MS.long);
+    }
   }
 
   /** Whether a player that loads a stream would have made a request since this time. */
