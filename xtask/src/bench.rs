@@ -5,7 +5,7 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::action::Action::{self, Cargo, CargoBesideReleased, CargoWith, Npm, Own, Scenes};
 use crate::cargo::Profile;
 use crate::console::say;
-use crate::dist::{apps, deployment};
+use crate::dist::{apps, deployment, programs};
 use crate::pages;
 use crate::tools::{self, Needed};
 
@@ -13,6 +13,17 @@ struct Bench {
     name: &'static str,
     what: &'static str,
     commands: &'static [Action],
+}
+
+impl Bench {
+    /// Returns the command with which a person would repeat an action.
+    fn shown(&self, action: &Action) -> String {
+        if matches!(action, Own(_) | Scenes(_)) {
+            format!("cargo xtask bench {}", self.name)
+        } else {
+            action.shown(self.name)
+        }
+    }
 }
 
 /// Builds the programs that benchmarks start.
@@ -36,7 +47,7 @@ const BENCHES: &[Bench] = &[
     Bench { name: "audience", what: "what simulated viewers on realistic connections see with Espalier, and with the CDN alone",
             commands: &[Cargo(&["run", "--release", "--package=espalier-peer-network", "--example=audience"])] },
     Bench { name: "budget", what: "the load and the stalls of a crowd at the site from `espalier setup`, half of which does not share",
-            commands: &[Own(pages::make), BUILD, Scenes(&["figures-setup"])] },
+            commands: &[Own(programs::build_for_benchmarks), Scenes(&["figures-setup"])] },
     Bench { name: "joins", what: "joins that three nodes commit, compared with etcd's puts",
             commands: &[BUILD, Cargo(&["bench", "--profile=release", "--package=espalier-e2e", "--bench=node", "--", "joins"])] },
     Bench { name: "cells", what: "joins in one channel with one node and three, and with two gateways and six",
@@ -108,17 +119,17 @@ pub(crate) fn run(name: Option<&str>) -> Result<()> {
     for bench in chosen {
         say(format!("\n==> {}: {}", bench.name, bench.what));
         for action in bench.commands {
-            let shown = action.shown("web: packages");
+            let shown = bench.shown(action);
             if let Some(why) = action.left_out() {
                 ensure!(name.is_none(), "{shown}: {why}");
                 say(format!("left out: {why}"));
                 break;
             }
-            say(&shown);
             if let Own(function) = action {
                 function()?;
                 continue;
             }
+            say(&shown);
             let mut command = action.command()?;
             command.env("ESPALIER_BIN_DIR", Profile::Release.directory()?);
             let status = command.status().with_context(|| format!("{shown} did not run"))?;
@@ -126,4 +137,16 @@ pub(crate) fn run(name: Option<&str>) -> Result<()> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_benchmark_names_a_command_that_repeats_it() {
+        let bench = Bench { name: "budget", what: "", commands: &[] };
+        assert_eq!(bench.shown(&Scenes(&["figures-setup"])), "cargo xtask bench budget");
+        assert_eq!(bench.shown(&Cargo(&["bench"])), "cargo bench");
+    }
 }

@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::cargo::{Profile, as_typed, build_programs, workspace};
+use crate::cargo::{as_typed, workspace};
 use crate::console::say;
 use crate::dist::programs;
 use crate::files::read;
@@ -34,12 +34,9 @@ pub(crate) fn write(word: Option<&str>) -> Result<()> {
         .partition(|(heading, _)| heading.to_lowercase().contains(&word));
     let headings: Vec<&str> = others.iter().map(|(heading, _)| *heading).collect();
     ensure!(!chosen.is_empty(), "there is no such section. {PAGE} has: {}", headings.join("; "));
-    if std::env::var_os("ESPALIER_BIN_DIR").is_none() {
-        tools::set_up(&Needed::FOR_BENCHMARKS.into())?;
-        pages::make()?;
-        build_programs(Profile::Release)?;
-        run("npm --prefix bench/compare ci")?;
-    }
+    tools::set_up(&Needed::FOR_BENCHMARKS.into())?;
+    programs::build_for_benchmarks()?;
+    pages::install("bench/compare")?;
     for (heading, command) in chosen {
         say(format!("\n==> {heading}: {command}"));
         let printed = run(command)?;
@@ -62,6 +59,10 @@ fn run(command: &str) -> Result<String> {
     let mut shell = Command::new("sh");
     as_typed(shell.args(["-c", command])).stdout(Stdio::piped());
     shell.env("ESPALIER_BIN_DIR", programs::for_benchmarks()?);
+    // Node.js may be in `target`. Cargo keeps its `PATH`, because another would rebuild many crates.
+    if !command.starts_with("cargo ") {
+        shell.env("PATH", tools::path());
+    }
     let mut child = shell.spawn().with_context(|| format!("`{command}` did not run"))?;
     let lines = BufReader::new(child.stdout.take().context("the command's output")?).lines();
     let lines: Vec<String> = lines.map_while(Result::ok).inspect(|line| say(line)).collect();

@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 
 use super::{Machine, PROGRAMS, VERSION};
-use crate::cargo::{Profile, programs_directory};
+use crate::cargo::{Profile, build_programs, programs_directory};
 use crate::console::say;
 use crate::files::create;
+use crate::pages;
 use crate::process::output;
 
 /// The programs that packages contain.
@@ -22,6 +23,20 @@ pub(crate) fn built() -> Result<PathBuf> {
 /// Returns the directory of the programs that the benchmarks measure.
 pub(crate) fn for_benchmarks() -> Result<PathBuf> {
     std::env::var_os(PROGRAMS).map_or_else(|| Profile::Release.directory(), |it| Ok(it.into()))
+}
+
+/// Builds the pages and the programs that benchmarks with browsers measure, unless `ESPALIER_BIN_DIR`
+/// names programs. So all sections of `cargo xtask figures` measure the same build.
+///
+/// # Errors
+///
+/// When a build fails.
+pub(crate) fn build_for_benchmarks() -> Result<()> {
+    if std::env::var_os(PROGRAMS).is_none() {
+        pages::make()?;
+        build_programs(Profile::Release)?;
+    }
+    Ok(())
 }
 
 /// Copies the programs without their symbols, and returns the directory of the copies.
