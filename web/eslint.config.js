@@ -11,7 +11,8 @@ export default tseslint.config(
     // The engines are pure, so that recorded cases and virtual time can drive them.
     files: [
       "client/src/engine/*.ts",
-      "client/src/players/{proxy_engine,delivery,demand,matcher,rate,reception,samples,time_shift,tracks,urls,use}.ts",
+      "client/src/players/{proxy_engine,delivery,demand,matcher,rate,reception,samples,time_shift,tracks,urls}.ts",
+      "client/src/membership/*.ts",
     ],
     rules: {
       "no-restricted-globals": [

@@ -9,8 +9,9 @@ const EXPORTED = ["EspalierPlayer"];
 export const OF_SCRIPT = ["AnyPlayer", "AskedViewer", "Viewer", "Volunteer"];
 /** The browser scenes read these internal members. */
 const OF_SCENES = ["hasSession"];
-/** The files whose types reach neither a page nor a worker nor a node: those of the two engines. */
-const INTERNAL_TYPES = "(engine.(?!types)|players.(?!figures|lookup|meter|urls))\\w+\\.ts$";
+/** The files whose types reach neither a page nor a worker nor a node: those of the engines. */
+const INTERNAL_TYPES =
+  "(engine.(?!types)|membership.|players.(?!figures|lookup|meter|urls))\\w+\\.ts$";
 
 async function textsIn(folder, pattern) {
   const root = resolve(import.meta.dirname, folder);

@@ -135,7 +135,7 @@ test("the viewer receives live for a player 30 s behind, but not after a rewind 
     ask(urlOf(sequence));
     await pass(5_000);
     seen.push(received());
-    expect(supply.proxy.use.isNeeded(performance.now(), true)).toBe(true);
+    expect(!supply.proxy.participation.poll(performance.now(), true)).toBe(true);
   }
   expect(seen).toEqual(["v0", "v0", "v0", "*none", "*none", "*none", "v0"]);
 });
@@ -166,7 +166,7 @@ test("after steering, samples confirm each segment, and the engine uses the play
   const { ask, sign, hold, supply, cdn, engineFetches } = tree();
   const other = (sequence: number) => urlOf(sequence).replace("cdn.", "other.");
   ask(other(35)).fetched(bytesOf(35).buffer, 10, false);
-  await vi.waitUntil(() => supply.proxy.use.hasTaken);
+  await vi.waitUntil(() => supply.proxy.participation.hasTaken);
   hold(sign(36));
   const { replies } = ask(other(36));
   await pass(100);
@@ -193,7 +193,7 @@ test("responses from before joining count as proof", async () => {
     const request = { url: urlOf(sequence), hasCredentials: true };
     supply.fetchedEarly({ kind: "variant" }, request, bytesOf(sequence).buffer, false);
   }
-  await vi.waitUntil(() => supply.proxy.use.hasTaken && !supply.proxy.has("isProving"));
+  await vi.waitUntil(() => supply.proxy.participation.hasTaken && !supply.proxy.has("isProving"));
   const { replies } = ask(urlOf(37), { hasCredentials: true });
   await pass(100);
   expect(replies.map(({ type }) => type)).toEqual(["bytes", "end"]);
@@ -244,7 +244,7 @@ test.each([
 
 test("a player that switches up still waits for a signature if the CDN is full", async () => {
   const { ask, measure, supply } = tree(LADDER);
-  vi.spyOn(supply.crowd, "sparesCdn", "get").mockReturnValue(true);
+  vi.spyOn(supply.admission, "sparesCdn", "get").mockReturnValue(true);
   measure(FAST);
   const { replies } = ask(urlOf(36));
   await pass(1_000);

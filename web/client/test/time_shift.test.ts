@@ -104,7 +104,7 @@ test("a player with a buffer waits for the descriptor, and stays a minute after 
   await pass(100);
   expect(replies.map(({ type }) => type)).toEqual(["bytes", "end"]);
   let seconds = 0;
-  for (; seconds < 100 && supply.proxy.use.isNeeded(performance.now(), true); seconds++)
+  for (; seconds < 100 && !supply.proxy.participation.poll(performance.now(), true); seconds++)
     await pass(1_000);
   expect(seconds).toBe(80);
 });

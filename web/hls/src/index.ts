@@ -155,10 +155,10 @@ export class EspalierPlayer {
   };
 
   /** Leaves the tree if it has not helped for some fragments, and joins again when it may. */
-  private judge({ proxy, viewer, origin, crowd }: Supply): void {
-    const { use } = proxy;
+  private judge({ proxy, viewer, origin, admission }: Supply): void {
+    const { participation } = proxy;
     const isMarked = proxy.has("staysOut");
-    const helps = !isMarked && use.isNeeded(performance.now(), viewer.hasSession);
+    const helps = !isMarked && !participation.poll(performance.now(), viewer.hasSession);
     if (helps === this.helps) return;
     this.helps = helps;
     if (isMarked) {
@@ -166,18 +166,19 @@ export class EspalierPlayer {
       return;
     }
     this.decide(
-      use.isTooLate
+      participation.unused === "late"
         ? "the tree has its segments too late"
         : "the tree has nothing that this player reads",
     );
     if (helps) return;
-    crowd.obstacle = use.isTooLate ? "too_late" : "other_stream";
+    admission.obstacle = participation.unused === "late" ? "too_late" : "other_stream";
     const { channel } = this.options;
     const sources = [...this.players.values()].map(({ source }) => source);
-    const text = use.isTooLate
-      ? "Espalier leaves the tree, because hls.js needs its segments before the tree has them."
-      : `Espalier leaves the tree, because it has nothing that hls.js reads. hls.js plays ` +
-        `${sources.join(", ")}, and the channel "${channel}" is ${origin ?? "unknown"}.`;
+    const text =
+      participation.unused === "late"
+        ? "Espalier leaves the tree, because hls.js needs its segments before the tree has them."
+        : `Espalier leaves the tree, because it has nothing that hls.js reads. hls.js plays ` +
+          `${sources.join(", ")}, and the channel "${channel}" is ${origin ?? "unknown"}.`;
     if (text !== this.explained) console.warn(text);
     this.explained = text;
   }
@@ -194,8 +195,8 @@ export class EspalierPlayer {
   /** Joins the tree if a player needs it and the viewer agrees, and else leaves it. */
   private decide(reason: string): void {
     const isNeeded = [...this.players.values()].some(({ absence }) => absence === undefined);
-    const [before, crowd] = [this.current, this.supply?.crowd];
-    const shares = isNeeded && crowd?.isNeeded && !crowd.isWaiting;
+    const [before, admission] = [this.current, this.supply?.admission];
+    const shares = isNeeded && admission?.isNeeded && !admission.isWaiting;
     this.current = this.helps && (shares || this.asks) ? this.consent : "off";
     if (this.current === before) return;
     this.viewer?.setConsent(this.current, reason);
@@ -224,7 +225,7 @@ export class EspalierPlayer {
     stayNear(hls, own, () => viewer?.hasSession ?? false);
     const serves = () =>
       (viewer?.statistics()?.children.length ?? 0) > 0 ||
-      !!supply?.proxy.use.lingers(performance.now());
+      !!supply?.proxy.participation.lingers(performance.now());
     const changed = () => {
       if (presence.isDestroyed) this.players.delete(hls);
       this.decide(presence.absence ?? "");
@@ -244,17 +245,17 @@ export class EspalierPlayer {
     let discontinuity = 0;
     /** The page's own limit, while the CDN's budget or a full origin replaces it. */
     let ownCap: number | undefined;
-    const cap = ({ proxy, crowd }: Supply): void => {
+    const cap = ({ proxy, admission }: Supply): void => {
       if (
         proxy.reception.isLowered(performance.now()) ||
-        crowd.isNewcomer ||
-        crowd.verdict?.lowered
+        admission.isNewcomer ||
+        admission.verdict?.lowered
       ) {
         ownCap ??= hls.autoLevelCapping;
         hls.autoLevelCapping = hls.minAutoLevel;
       } else if (ownCap !== undefined) [hls.autoLevelCapping, ownCap] = [ownCap, undefined];
     };
-    const follow = hold(hls, () => !!ours()?.crowd.isWaiting);
+    const follow = hold(hls, () => !!ours()?.admission.isWaiting);
     this.holds.set(hls, () => {
       if (supply && presence.isOurs) cap(supply);
       follow();
@@ -262,7 +263,8 @@ export class EspalierPlayer {
     hls.on(classOf(hls).Events.MANIFEST_LOADING, this.attend);
     hls.on(classOf(hls).Events.FRAG_LOADED, (_, { frag, part }) => {
       if (!supply || !presence.isOurs || (frag.type as string) !== "main") return;
-      if (discontinuity !== (discontinuity = frag.cc)) supply.proxy.use.changed();
+      if (discontinuity !== (discontinuity = frag.cc))
+        supply.proxy.participation.changed(performance.now());
       // If only whole segments are shared, a player that is far enough behind live needs no parts.
       const isFar = (hls.targetLatency ?? 0) >= 3 * (hls.latestLevelDetails?.targetduration ?? 1);
       if (part && isFar && supply.proxy.reception.hasOnlySegments) hls.lowLatencyMode = false;
@@ -281,15 +283,15 @@ export class EspalierPlayer {
     const { supply, meter } = this;
     if (!supply || this.isDestroyed) return;
     const visitor = (): Visitor | undefined => {
-      const { crowd, plainBytes: fromCdn } = supply;
+      const { admission, plainBytes: fromCdn } = supply;
       const plays = [...this.players.values()].some(({ isWatched }) => isWatched);
       const consent = this.viewer ? this.consent : "off";
       const mayCall = consent !== "off" || meter;
-      const watches = !crowd.verdict || crowd.isWaiting || plays;
+      const watches = !admission.verdict || admission.isWaiting || plays;
       return mayCall && watches ? { consent, fromCdn, isSteered: true } : undefined;
     };
     const query = () => ({ channel: this.options.channel });
-    void supply.crowd.attend(query, visitor, (joins) => {
+    void supply.admission.attend(query, visitor, (joins) => {
       for (const [hls, presence] of this.players) {
         this.holds.get(hls)?.();
         if (joins && presence.isOurs) presence.join();
@@ -302,7 +304,7 @@ export class EspalierPlayer {
   setConsent(value: Consent): void {
     this.consent = agreed(value);
     if (this.options.onOrigin && this.supply?.origin === undefined) this.ask(true, 0);
-    this.supply?.crowd.refresh();
+    this.supply?.admission.refresh();
     this.decide("the viewer's consent has changed");
   }
 
@@ -326,7 +328,7 @@ export class EspalierPlayer {
     clearTimeout(this.asking);
     this.unwatch?.();
     this.meter?.close();
-    this.supply?.crowd.leave();
+    this.supply?.admission.leave();
     for (const hls of this.players.keys()) this.holds.get(hls)?.();
     this.viewer?.close();
   }

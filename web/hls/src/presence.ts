@@ -7,7 +7,7 @@
  * script's rule, soon after its last segment, unless it serves others: browsers pause muted videos in
  * hidden tabs. It joins again as soon as it continues.
  */
-import { REACH_MS, Use } from "@espalier/client/internal";
+import { REACH_MS, Participation } from "@espalier/client/internal";
 import type Hls from "hls.js";
 import type { Events, HlsListeners } from "hls.js";
 import { knows } from "./outsiders.js";
@@ -40,7 +40,7 @@ export class Presence {
   /** Since when somebody watches, and when somebody last did, in ms. */
   private since: number | undefined;
   private watched = -Infinity;
-  private readonly use = new Use();
+  private readonly participation = new Participation();
   private timer: ReturnType<typeof setInterval> | undefined;
 
   constructor(
@@ -103,8 +103,8 @@ export class Presence {
   private readonly buffered: HlsListeners[Events.FRAG_BUFFERED] = (_, { frag }) => {
     if ((frag.type as string) !== "main" || typeof frag.sn !== "number") return;
     const details = this.hls.levels[frag.level]?.details;
-    if (details) this.use.segmentMs = details.targetduration * 1_000;
-    this.use.taken(performance.now());
+    if (details) this.participation.segmentMs = details.targetduration * 1_000;
+    this.participation.taken(performance.now());
     // Far behind live, hls.js would load minutes from the CDN in the meantime.
     const isFar = (details?.edge ?? 0) - frag.start > REACH_MS / 1_000;
     const isReady = isFar
@@ -148,14 +148,14 @@ export class Presence {
     const { idleness } = this;
     if (idleness === undefined) {
       this.watched = now;
-      this.use.begin(now);
+      this.participation.begin(now);
       this.since ??= now;
       if (this.mayJoin || now - this.since >= START_MS) this.become(undefined);
       return;
     }
     this.since = undefined;
     const stays = this.media
-      ? this.use.isNeeded(now, true) || this.serves()
+      ? !this.participation.poll(now, true) || this.serves()
       : now - this.watched < DETACHED_MS;
     if (this.absence === undefined && !(this.isOurs && stays)) this.become(idleness);
   };

@@ -142,7 +142,7 @@ test("if the tree has nothing that hls.js reads, the console names both streams"
   vi.spyOn(Viewer.prototype, "hasSession", "get").mockReturnValue(true);
   const hls = watch(new EspalierPlayer(OPTIONS).config());
   vi.advanceTimersByTime(30_000);
-  const frag = { type: "main", sn: "initSegment", stats: { loading: {} } };
+  const frag = { type: "main", sn: "initSegment", cc: 0, stats: { loading: {} } };
   hls.trigger(Hls.Events.FRAG_LOADED, { frag } as any);
   expect(told).toEqual(["share", "off: the tree has nothing that this player reads"]);
   expect(warn).toHaveBeenCalledExactlyOnceWith(expect.stringContaining(`plays ${SOURCE}, and`));

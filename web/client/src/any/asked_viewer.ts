@@ -1,7 +1,7 @@
 /** A viewer whose consent the script asks for. The answer holds for all pages and tabs of the site. */
 import { listen } from "../compat/signals.js";
 import type { Consent } from "../options.js";
-import { NOT_NEEDED } from "../players/crowd.js";
+import { NOT_NEEDED } from "../players/admission_client.js";
 import { isAdmitted } from "../players/meter.js";
 import { AnyPlayer, type AnyPlayerOptions } from "./index.js";
 import { Question, type QuestionOptions } from "./question.js";
@@ -35,7 +35,8 @@ export class AskedViewer extends AnyPlayer {
 
   protected override look(): void {
     super.look();
-    const mayAsk = !this.isAnswered && this.obstacle === undefined && this.supply.crowd.isNeeded;
+    const mayAsk =
+      !this.isAnswered && this.obstacle === undefined && this.supply.admission.isNeeded;
     if (mayAsk && performance.now() > this.checkedAt + ADMISSION_MS) void this.checkAdmission();
     const asks = mayAsk && this.refusal === undefined;
     this.question.show(this.isInTree ? "sharing" : asks ? "question" : undefined, this.screen.live);
@@ -61,7 +62,7 @@ export class AskedViewer extends AnyPlayer {
 
   protected override get withoutConsent(): string {
     if (this.isAnswered) return super.withoutConsent;
-    return this.supply.crowd.verdict?.needed === false
+    return this.supply.admission.verdict?.needed === false
       ? NOT_NEEDED
       : (this.refusal ?? "the viewer has not answered the question");
   }

@@ -8,9 +8,9 @@ import type { Espalier } from "../espalier.js";
 import { agreed, mistakeIn, warnings, type Consent, type EspalierOptions } from "../options.js";
 import { placeOf, totalsOf, type PlayerStatistics, type Totals } from "../players/figures.js";
 import { Meter, type PlayerState } from "../players/meter.js";
-import { NOT_NEEDED } from "../players/crowd.js";
+import { NOT_NEEDED } from "../players/admission_client.js";
 import type { Supply } from "../players/supply.js";
-import { Use } from "../players/use.js";
+import { Participation } from "../membership/participation.js";
 import { bystander } from "./bystander.js";
 import { ChannelFinder } from "./channel_finder.js";
 import { Installation } from "./installation.js";
@@ -157,8 +157,8 @@ export class AnyPlayer extends EventTarget {
   protected look(): void {
     const idleness = this.screen.look(this.loadsMedia && !this.removed.signal.aborted);
     this.measures.look(this.supply.plainBytes, this.installation.isAnswering);
-    if (this.since !== this.screen.since && !this.supply.crowd.isNewcomer)
-      this.supply.proxy.use = new Use();
+    if (this.since !== this.screen.since && !this.supply.admission.isNewcomer)
+      this.supply.proxy.participation = new Participation();
     this.since = this.screen.since;
     if (this.screen.live && !this.removed.signal.aborted && !mistakeIn(this.target))
       this.finder?.look(this.since, this.supply.viewer.hasSession);
@@ -168,16 +168,19 @@ export class AnyPlayer extends EventTarget {
     this.obstacle = this.removed.signal.aborted
       ? "the page has removed it"
       : (mistakeIn(this.target) ??
-        (this.supply.crowd.isNewcomer ? undefined : unready) ??
+        (this.supply.admission.isNewcomer ? undefined : unready) ??
         this.uselessness);
     if (this.obstacle === undefined && !unready && !this.hasPlayed) {
       this.hasPlayed = true;
       this.options.onPlaying?.();
     }
     if (!unready || this.screen.isNative) this.attend();
-    if (!this.supply.crowd.isNeeded && this.consent !== "off") this.obstacle ??= NOT_NEEDED;
+    if (!this.supply.admission.isNeeded && this.consent !== "off") this.obstacle ??= NOT_NEEDED;
     this.viewer.setConsent(this.obstacle === undefined ? this.consent : "off", this.obstacle);
-    if (this.isInTree && (this.options.worker || this.supply.proxy.use.isUnseen(performance.now())))
+    if (
+      this.isInTree &&
+      (this.options.worker || this.supply.proxy.participation.isUnseen(performance.now()))
+    )
       this.useWorker();
     if (this.usesWorker) this.installation.tell(this.intake.places);
   }
@@ -200,12 +203,12 @@ export class AnyPlayer extends EventTarget {
   /** Begins to check in. Until the channel is known, a playlist's URL stands for it. */
   private attend(source = ""): void {
     if (!this.mayCheckIn || mistakeIn(this.target) || this.removed.signal.aborted) return;
-    const { crowd } = this.supply;
-    void crowd.attend(
+    const { admission } = this.supply;
+    void admission.attend(
       () => (this.channel ? { channel: this.channel } : { source }),
       () => {
         const watches =
-          !crowd.verdict || this.screen.live?.paused === false || this.screen.isNative;
+          !admission.verdict || this.screen.live?.paused === false || this.screen.isNative;
         return watches && this.mayCheckIn ? this.state() : undefined;
       },
       (joins) => {
@@ -233,21 +236,21 @@ export class AnyPlayer extends EventTarget {
   private get uselessness(): string | undefined {
     if (this.supply.proxy.has("staysOut")) return "the stream is marked per viewer";
     const now = performance.now();
-    const isNeeded = this.supply.proxy.use.isNeeded(now, this.isInTree);
+    const isNeeded = !this.supply.proxy.participation.poll(now, this.isInTree);
     return (this.useless = isNeeded ? undefined : (this.useless ?? this.whyUnused(now)));
   }
 
   private whyUnused(now: number): string {
     const { origin, proxy } = this.supply;
-    const { use, lastUrl } = proxy;
-    if (use.isTooLate)
+    const { participation, lastUrl } = proxy;
+    if (participation.unused === "late")
       return this.explain(
         "too_late",
         "the player needs its segments before the tree has them; let it stay three segments behind " +
           "live, for example with suggestedPresentationDelay in the MPD",
       );
     if (this.screen.live?.paused) return "playback is paused";
-    if (use.isUnseen(now))
+    if (participation.isUnseen(now))
       return this.explain(
         "no_worker",
         `the player reads in a Web Worker, or with a fetch from before this script; for the latter, ${this.workerProblem ?? this.installation.silence}`,
@@ -257,7 +260,7 @@ export class AnyPlayer extends EventTarget {
         "other_stream",
         "the CDN ignores Range, so the viewer's own URLs need viewer_address_parts in the policy",
       );
-    if (use.hasTaken) return "the player no longer reads the channel's segments";
+    if (participation.hasTaken) return "the player no longer reads the channel's segments";
     return this.explain(
       "other_stream",
       `the tree has none of its segments: it reads ${lastUrl.split("?")[0]}, and the channel "${this.target.channel}" is ${origin ?? "unknown"}`,
@@ -270,7 +273,7 @@ export class AnyPlayer extends EventTarget {
     this.usesWorker = true;
     this.installation.install().then(
       () => {
-        this.supply.proxy.use.begin(performance.now());
+        this.supply.proxy.participation.begin(performance.now());
       },
       (error: unknown) => {
         this.workerProblem = error instanceof Error ? error.message : String(error);
@@ -281,7 +284,7 @@ export class AnyPlayer extends EventTarget {
   private readonly found = (channel: string): void => {
     if (channel === this.target.channel) return;
     // A newcomer has found the channel by its check-in.
-    if (!this.supply.crowd.isNewcomer) this.supply.crowd.leave();
+    if (!this.supply.admission.isNewcomer) this.supply.admission.leave();
     this.target.channel = this.channel = channel;
     this.supply.setChannel(channel);
     this.look();
@@ -301,7 +304,7 @@ export class AnyPlayer extends EventTarget {
 
   /** Tells the page's developer and the node, once for each obstacle. Returns the reason. */
   private explain(obstacle: Obstacle, why: string): string {
-    this.supply.crowd.obstacle = obstacle;
+    this.supply.admission.obstacle = obstacle;
     if (this.explained.has(obstacle)) return why;
     this.explained.add(obstacle);
     console.warn(`Espalier takes no part in this page's playback: ${why}.`);
@@ -335,7 +338,7 @@ export class AnyPlayer extends EventTarget {
     const { pause, isUnread } = this.supply.proxy.reception;
     if (pause) return `Espalier has joined, but ${PAUSES[pause]}.`;
     if (isUnread) return "Espalier has joined, but has nobody to share with.";
-    return this.supply.proxy.use.hasTaken
+    return this.supply.proxy.participation.hasTaken
       ? "Espalier takes part."
       : "Espalier has joined, but the player has taken nothing from it yet.";
   }
@@ -350,7 +353,7 @@ export class AnyPlayer extends EventTarget {
     const isLess = CONSENTS.indexOf(agreed(value)) < CONSENTS.indexOf(this.consent);
     this.consent = agreed(value);
     if (isLess && !this.removed.signal.aborted) this.tabs.postMessage(this.consent);
-    this.supply.crowd.refresh();
+    this.supply.admission.refresh();
     this.look();
     if (this.consent === "off") void this.uninstall();
   }
@@ -374,7 +377,7 @@ export class AnyPlayer extends EventTarget {
   async remove(): Promise<void> {
     clearInterval(this.timer);
     this.meter?.close();
-    this.supply.crowd.leave();
+    this.supply.admission.leave();
     this.viewer.close();
     this.tabs.close();
     this.removed.abort();

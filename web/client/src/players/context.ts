@@ -4,7 +4,7 @@ import type { ObjectKey } from "../media/object.js";
 import type { Place } from "../media/place.js";
 import type { MasterTrack } from "../media/statement.js";
 import type { Viewer } from "../viewer.js";
-import type { Crowd } from "./crowd.js";
+import type { AdmissionClient } from "./admission_client.js";
 import type { Requested } from "./matcher.js";
 
 /** A request of the player. The shell also uses it as the request's id. */
@@ -48,5 +48,5 @@ export interface Context {
     | "readFrom"
     | "statistics"
   >;
-  readonly crowd: Pick<Crowd, "isNewcomer" | "sparesCdn">;
+  readonly admission: Pick<AdmissionClient, "isNewcomer" | "sparesCdn">;
 }

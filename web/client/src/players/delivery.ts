@@ -92,7 +92,7 @@ export class Delivery {
 
   /** Whether the CDN is full, so that it would not help with a late object. */
   get #sparesCdn(): boolean {
-    return this.context.crowd.sparesCdn;
+    return this.context.admission.sparesCdn;
   }
 
   #match(): Match {

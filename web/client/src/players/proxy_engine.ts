@@ -20,7 +20,7 @@ import { Reception, type Rendition } from "./reception.js";
 import { STARTING_MS, isEarly } from "./time_shift.js";
 import { Tracks } from "./tracks.js";
 import { Urls } from "./urls.js";
-import { Use } from "./use.js";
+import { Participation } from "../membership/participation.js";
 
 /** How often a delivery looks at the player's deadline. A request that is held looks twice as often. */
 const GLANCE_MS = 100;
@@ -71,7 +71,7 @@ export interface Passed {
 export class ProxyEngine {
   readonly urls = new Urls();
   reception: Reception;
-  use = new Use();
+  participation = new Participation();
   /** What is known of each request that had a delivery. */
   readonly passed = new WeakMap<PlayerRequest, Passed>();
   readonly #context: Context;
@@ -90,8 +90,8 @@ export class ProxyEngine {
   #hasNewMaster = false;
   #recent: [url: string, rendition: Rendition | undefined][] = [];
 
-  constructor(viewer: Context["viewer"], crowd: Context["crowd"]) {
-    this.#context = { now: 0, commands: [], viewer, crowd };
+  constructor(viewer: Context["viewer"], admission: Context["admission"]) {
+    this.#context = { now: 0, commands: [], viewer, admission };
     this.reception = this.#newReception();
   }
 
@@ -139,11 +139,11 @@ export class ProxyEngine {
     behind: number,
     now: number,
   ): MasterTrack | undefined {
-    const { reception, use } = this;
-    this.#context.now = use.askedAt = now;
-    reception.position(behind, use.segmentMs);
+    const { reception, participation } = this;
+    this.#context.now = participation.requestedAt = now;
+    reception.position(behind, participation.segmentMs);
     this.#recent = [...this.#recent.slice(1 - RECENT), [request.url, rendition]];
-    const track = reception.follow(use, request.url, rendition);
+    const track = reception.follow(participation, request.url, rendition);
     for (const [kind, matcher] of this.#matchers)
       if (kind === (track?.kind ?? kind)) matcher.requested(request);
     for (const index of this.#begun)
@@ -154,11 +154,11 @@ export class ProxyEngine {
 
   /** Whether a request with this result of {@link requested} should be held. */
   awaits(track: MasterTrack | undefined): boolean {
-    const { viewer, crowd } = this.#context;
+    const { viewer, admission } = this.#context;
     if (this.reception.sharesShifted) return !!track || this.reception.demand.tracks.length === 0;
     if (this.#hasHeldInVain || !viewer.counters) return false;
-    if (!track) return crowd.isNewcomer;
-    return crowd.sparesCdn && this.reception.flows(track) && !this.#begun.has(track.index);
+    if (!track) return admission.isNewcomer;
+    return admission.sparesCdn && this.reception.flows(track) && !this.#begun.has(track.index);
   }
 
   handle(event: Event, now: number): void {
@@ -204,7 +204,7 @@ export class ProxyEngine {
       case "joined":
         this.reception.bypassed.clear();
         this.#begun.clear();
-        this.use.begin(now);
+        this.participation.begin(now);
         break;
       case "changed":
         this.#matchers.clear();
@@ -217,7 +217,8 @@ export class ProxyEngine {
     const { reception } = this;
     this.#context.now = now;
     if (this.#hasNewMaster && reception.demand.tracks.length === 0)
-      for (const [url, rendition] of this.#recent) reception.follow(this.use, url, rendition);
+      for (const [url, rendition] of this.#recent)
+        reception.follow(this.participation, url, rendition);
     this.#hasNewMaster = false;
     this.#weigh();
     for (const [request, exchange] of this.#exchanges) {
@@ -230,7 +231,7 @@ export class ProxyEngine {
       this.#step(request, exchange);
     }
     this.#weigh();
-    reception.tend(this.use);
+    reception.tend(this.participation);
     return this.#context.commands.splice(0);
   }
 
@@ -262,10 +263,11 @@ export class ProxyEngine {
       this.#masterOf = viewer.counters;
       this.#hasNewMaster = true;
     } else if (type === "header" && publication.header.type !== "master") {
-      if (!isInParts(publication.header.track)) this.use.segmentMs = publication.header.targetMs;
+      if (!isInParts(publication.header.track))
+        this.participation.segmentMs = publication.header.targetMs;
       const { shift } = this.reception;
       shift.headed(publication.header.endSequence !== undefined);
-      if (shift.hasEnded && !shift.isActive) this.use.linger(now);
+      if (shift.hasEnded && !shift.isActive) this.participation.linger(now);
     }
   }
 
@@ -290,7 +292,7 @@ export class ProxyEngine {
   }
 
   #taken(track: MasterTrack, url: string): void {
-    this.use.taken(this.#context.now);
+    this.participation.taken(this.#context.now);
     this.tracks.taken(track, url);
   }
 
@@ -298,7 +300,7 @@ export class ProxyEngine {
   #holds(request: PlayerRequest, exchange: Exchange): boolean {
     const { tracks, reception } = this;
     const { now, viewer } = this.#context;
-    const track = reception.follow(this.use, request.url, exchange.rendition);
+    const track = reception.follow(this.participation, request.url, exchange.rendition);
     const waited = now - exchange.beganAt;
     this.#hasHeldInVain ||= waited > HOLD_MS && !reception.sharesShifted;
     if (
@@ -333,11 +335,11 @@ export class ProxyEngine {
     // A player that notices the wait would choose a lower rendition.
     const { lower, better } = this.tracks.rung(track);
     const mayPace = request.isTimeReported ?? (lower ?? better) === undefined;
-    return mayPace && isEarly(request.deadline(), waited, this.use.segmentMs);
+    return mayPace && isEarly(request.deadline(), waited, this.participation.segmentMs);
   }
 
   #isStarting({ deadline }: PlayerRequest): boolean {
-    return deadline() < STARTING_MS && !this.#context.crowd.sparesCdn;
+    return deadline() < STARTING_MS && !this.#context.admission.sparesCdn;
   }
 
   #describes(track: MasterTrack, { url, range }: Requested): boolean {
@@ -377,17 +379,17 @@ export class ProxyEngine {
     this.reception.locate(behind, !found && match.verdict !== "past" && !request.dateMs);
     // The player will reach what the viewer receives now.
     if (found?.isUnread || (match.verdict === "past" && behind > 0))
-      this.use.begin(this.#context.now);
+      this.participation.begin(this.#context.now);
   }
 
   #step(request: PlayerRequest, { track, delivery }: Exchange): void {
-    const { now, crowd } = this.#context;
+    const { now, admission } = this.#context;
     const passed = this.passed.get(request);
     if (!track || !delivery || !passed || delivery.outcome) return;
     passed.endedAt = now;
     const outcome = (delivery.outcome = delivery.step());
     if (!outcome) {
-      if (crowd.sparesCdn && delivery.match.verdict === "serve") this.use.begin(now);
+      if (admission.sparesCdn && delivery.match.verdict === "serve") this.participation.begin(now);
       return;
     }
     this.#learn(track, request, delivery, outcome);
@@ -409,24 +411,26 @@ export class ProxyEngine {
     { match, sent }: Delivery,
     how: Outcome,
   ): void {
-    const { reception, tracks, use } = this;
+    const { reception, tracks, participation } = this;
     const { object, verdict } = match;
     const { now } = this.#context;
     const objects = tracks.objects(track);
     if (reception.pause || reception.bypassed.has(track.name) || lastOf(objects)?.isUnread)
-      use.begin(now);
+      participation.begin(now);
     else if (object && !this.#rate.isClimbing(tracks.rung(track), now) && reception.flows(track))
-      use.timed(now, sent || object.length, how === "late" || verdict === "wait");
+      participation.timed(now, sent || object.length, how === "late" || verdict === "wait");
     const { isActive, hasEnded } = reception.shift;
-    if (!isActive && !hasEnded) use.linger();
-    else if (this.#matcher(track).locate(request, objects)) use.linger(now + request.deadline());
+    if (!isActive && !hasEnded) participation.linger();
+    else if (this.#matcher(track).locate(request, objects))
+      participation.linger(now + request.deadline());
     if (how === "end") {
       this.#taken(track, request.url);
       return;
     }
     this.#atCdn.set(track.name, request);
     // A whole segment from the CDN cannot be compared with parts.
-    if (verdict === "cdn" && !isActive && use.hasFoundNothing(now)) this.#order(["whole"]);
-    if (!tracks.hasParts) reception.doubt(track, use.segmentMs);
+    if (verdict === "cdn" && !isActive && participation.hasFoundNothing(now))
+      this.#order(["whole"]);
+    if (!tracks.hasParts) reception.doubt(track, participation.segmentMs);
   }
 }

@@ -10,7 +10,7 @@ import { Demand } from "./demand.js";
 import { SETTLING_MS, type Rate } from "./rate.js";
 import { REACH_MS, TimeShift } from "./time_shift.js";
 import type { Tracks } from "./tracks.js";
-import type { Use } from "./use.js";
+import type { Participation } from "../membership/participation.js";
 
 /** How many requests wait for a search at most. */
 const MAX_SEARCHES = 16;
@@ -100,34 +100,42 @@ export class Reception {
   }
 
   /** Follows the track of a request, and returns it if it is known by now. */
-  follow(use: Use, url: string, rendition?: Rendition): MasterTrack | undefined {
+  follow(
+    participation: Participation,
+    url: string,
+    rendition?: Rendition,
+  ): MasterTrack | undefined {
     const { tracks, demand } = this;
     const { now } = this.context;
     const known = tracks.known(url);
-    if (known?.isExact) use.matched(now);
-    if (rendition) return this.#choose(use, tracks.master && rendition(tracks.master));
-    if (known?.isExact) return this.#choose(use, known.track);
+    if (known?.isExact) participation.matched(now);
+    if (rendition) return this.#choose(participation, tracks.master && rendition(tracks.master));
+    if (known?.isExact) return this.#choose(participation, known.track);
     if (!this.context.viewer.counters) return undefined;
     // While the player requests known names, similar ones belong to something else, such as a preview.
-    const followed = use.isLongAgo(use.matchedAt, now) ? [] : demand.tracks;
+    const followed = participation.isLongAgo(participation.matchedAt, now) ? [] : demand.tracks;
     this.#searches = [...this.#searches.slice(1 - MAX_SEARCHES), [url, followed]];
     return demand.tracks.find(({ name }) => name === known?.track.name);
   }
 
-  #choose(use: Use, track: MasterTrack | undefined): MasterTrack | undefined {
-    if (track && this.demand.requested(track, use.segmentMs, this.context.now) && !this.#withheld)
+  #choose(participation: Participation, track: MasterTrack | undefined): MasterTrack | undefined {
+    if (
+      track &&
+      this.demand.requested(track, participation.segmentMs, this.context.now) &&
+      !this.#withheld
+    )
       this.rate.fell();
     this.#update();
     return track;
   }
 
   /** Does what is due, and tells the relay engine the tracks. Several requests in a row cause one message. */
-  tend(use: Use): void {
+  tend(participation: Participation): void {
     this.#searches = this.#searches.filter(([url, followed]) => {
       if (this.tracks.searches(url)) return true;
       const found = this.tracks.known(url);
       if (found?.isExact || followed.every(({ kind }) => kind !== found?.track.kind))
-        this.#choose(use, found?.track);
+        this.#choose(participation, found?.track);
       return false;
     });
     if (this.context.now >= this.doubtAt) {
@@ -198,7 +206,7 @@ export class Reception {
     const wanted = this.demand.tracks;
     this.#isNarrow ||= this.#isLimited;
     // Downloads from a full origin do not show the connection's bandwidth.
-    if (this.context.crowd.sparesCdn) this.#isNarrow = false;
+    if (this.context.admission.sparesCdn) this.#isNarrow = false;
     if (this.#withheld && !wanted.includes(this.#withheld)) wanted.push(this.#withheld);
     const isLive = !this.pause && !this.shift.isActive && wanted.length > 0;
     const names = isLive ? wanted.map(({ name }) => name) : [NO_TRACK];

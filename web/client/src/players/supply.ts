@@ -4,7 +4,7 @@ import type { MasterTrack } from "../media/statement.js";
 import { harmless, type EspalierOptions } from "../options.js";
 import { Viewer } from "../viewer.js";
 import type { Command, PlayerRequest } from "./context.js";
-import { Crowd } from "./crowd.js";
+import { AdmissionClient } from "./admission_client.js";
 import { totalsOf } from "./figures.js";
 import type { Requested } from "./matcher.js";
 import { equalTo } from "./objects.js";
@@ -34,7 +34,7 @@ export class Supply {
   /** Keeps Vue from wrapping this in a proxy, also where it is reached through hls.js. */
   readonly [Symbol.toStringTag] = "Supply";
   readonly viewer: Viewer;
-  readonly crowd: Crowd;
+  readonly admission: AdmissionClient;
   readonly proxy: ProxyEngine;
   /** The channel's URL, once a node has named it. */
   origin: string | undefined;
@@ -77,8 +77,8 @@ export class Supply {
       },
     });
     this.viewer.followPlayer();
-    this.crowd = new Crowd(this.viewer, { ...options, ...harmless(options) });
-    this.proxy = new ProxyEngine(this.viewer, this.crowd);
+    this.admission = new AdmissionClient(this.viewer, { ...options, ...harmless(options) });
+    this.proxy = new ProxyEngine(this.viewer, this.admission);
     this.#tendSoon();
   }
 
@@ -153,7 +153,7 @@ export class Supply {
   downloaded(bytes: number, ms: number, bodyMs: number, isVariant: boolean): void {
     this.count(bytes);
     if (!isVariant) return;
-    if (bytes >= TELLING_BYTES) this.crowd.downloadBps = (bytes * 8_000) / Math.max(1, ms);
+    if (bytes >= TELLING_BYTES) this.admission.downloadBps = (bytes * 8_000) / Math.max(1, ms);
     this.#handle(["downloaded", bytes, ms]);
     if (!this.proxy.tracks.hasParts)
       this.viewer.playerMeasured(bytes, Math.max(0, ms - bodyMs), bodyMs);
@@ -180,9 +180,9 @@ export class Supply {
     this.#isDue = false;
     for (const command of proxy.tend(performance.now())) this.#execute(command as Command<Open>);
     this.viewer.setFindings(proxy.has("isMarked"), proxy.has("cannotSample"), proxy.equalSegments);
-    this.crowd.pause = proxy.reception.pause;
-    if (proxy.has("staysOut")) this.crowd.obstacle = "marked_per_viewer";
-    else if (this.viewer.hasSession) this.crowd.obstacle = undefined;
+    this.admission.pause = proxy.reception.pause;
+    if (proxy.has("staysOut")) this.admission.obstacle = "marked_per_viewer";
+    else if (this.viewer.hasSession) this.admission.obstacle = undefined;
     clearTimeout(this.#timer);
     if (proxy.timeout < Infinity)
       this.#timer = setTimeout(this.#tend, Math.ceil(proxy.timeout - performance.now()));

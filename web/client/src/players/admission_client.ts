@@ -26,7 +26,7 @@ export interface Visitor {
   readonly isSteered?: boolean;
 }
 
-export class Crowd {
+export class AdmissionClient {
   /** Undefined until a node has answered, or failed to. */
   verdict: Verdict | undefined;
   /** The rate of the player's last download. */

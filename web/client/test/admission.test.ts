@@ -12,7 +12,7 @@ async function newcomer(answer: object) {
   vi.stubGlobal("fetch", async () => Response.json({ channel: "news", ...answer }));
   vi.spyOn(it.supply.viewer, "hasSession", "get").mockReturnValue(true);
   const visitor = () => ({ consent: "share" as const, fromCdn: 0 });
-  await it.supply.crowd.attend(query, visitor, (joins) => joins && join());
+  await it.supply.admission.attend(query, visitor, (joins) => joins && join());
   return { ...it, join };
 }
 
@@ -52,14 +52,14 @@ test("a late segment stays with the engine until the session is lost", async () 
   const { replies } = ask(urlOf(35, 1), { buffer: 0 });
   await pass(12_000);
   expect([replies, received()]).toEqual([[], "v1"]);
-  expect(supply.proxy.use.isNeeded(performance.now(), true)).toBe(true);
+  expect(!supply.proxy.participation.poll(performance.now(), true)).toBe(true);
   session.mockReturnValue(false);
   await pass(100);
   expect(replies).toEqual([{ type: "cdn" }]);
 });
 
 test("a viewer follows each answer, and plays when the node falls silent", async () => {
-  const { crowd } = tree().supply;
+  const { admission } = tree().supply;
   const answers = [
     { needed: false, place: 0, again_ms: 5_000 },
     { needed: true, place: 3, again_ms: 1_000 },
@@ -70,22 +70,22 @@ test("a viewer follows each answer, and plays when the node falls silent", async
     return answers.length > 0 ? Response.json(answers.shift()) : Promise.reject(new Error("down"));
   });
   const seen: boolean[][] = [];
-  const look = () => seen.push([crowd.isNeeded, crowd.isWaiting]);
+  const look = () => seen.push([admission.isNeeded, admission.isWaiting]);
   look();
-  await crowd.attend(query, () => ({ consent: "off", fromCdn: 0, isSteered: true }), look);
+  await admission.attend(query, () => ({ consent: "off", fromCdn: 0, isSteered: true }), look);
   await pass(6_500);
-  crowd.leave();
+  admission.leave();
   expect(seen.map(String)).toEqual(["false,false", "false,false", "true,true", "true,false"]);
   expect(asked).toEqual(["false", "true", "false"]);
 });
 
 test("a channel without a budget is asked once", async () => {
-  const { crowd } = tree().supply;
+  const { admission } = tree().supply;
   const fetch = vi.fn(async () => Response.json({ needed: true, again_ms: 0 }));
   vi.stubGlobal("fetch", fetch);
-  await crowd.attend(query, () => ({ consent: "share", fromCdn: 0 }), String);
+  await admission.attend(query, () => ({ consent: "share", fromCdn: 0 }), String);
   await pass(60_000);
-  expect([crowd.isNeeded, fetch.mock.calls.length]).toEqual([true, 1]);
+  expect([admission.isNeeded, fetch.mock.calls.length]).toEqual([true, 1]);
 });
 
 test("a viewer that is not counted checks in again only when it leaves or joins the trees", async () => {
@@ -96,10 +96,10 @@ test("a viewer that is not counted checks in again only when it leaves or joins 
     return Response.json({ channel: "news", again_ms: 0, needed: true });
   });
   const session = vi.spyOn(supply.viewer, "hasSession", "get").mockReturnValue(true);
-  await supply.crowd.attend(query, () => ({ consent: "share", fromCdn: 0 }), vi.fn());
+  await supply.admission.attend(query, () => ({ consent: "share", fromCdn: 0 }), vi.fn());
   await pass(60_000);
   session.mockReturnValue(false);
-  supply.crowd.obstacle = "too_late";
+  supply.admission.obstacle = "too_late";
   await pass(60_000);
   expect(said).toEqual(["", "too_late"]);
 });
