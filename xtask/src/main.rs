@@ -7,6 +7,8 @@ mod action;
 mod bench;
 mod cargo;
 mod console;
+#[cfg(test)]
+mod constants;
 mod demo;
 mod dist;
 mod docs;

@@ -1,12 +1,12 @@
 /** Tests the feed with a signer that sends statements about parts only to those who ask for them. */
 import { expect, test, vi } from "vitest";
+import { PARTS } from "../src/constants/model/ids.js";
 import type { FeedEvent } from "../src/engine/types.js";
 import {
   FeedMessageSchema,
   WatchStatementsRequestSchema,
   type FeedMessage,
 } from "../src/gen/espalier/v1/signer_pb.js";
-import { PARTS_INDEX } from "../src/media/limits.js";
 import { fromBinary, toBinary } from "../src/media/protobuf.js";
 import { Feed } from "../src/shell/feed.js";
 import { Tokens } from "../src/shell/tokens.js";
@@ -20,7 +20,7 @@ function framed(kind: FeedMessage["kind"]): Uint8Array {
 }
 
 function announced(part: number): FeedMessage["kind"] {
-  const object = { track: PARTS_INDEX, epoch: 0, kind: 3, sequence: 7n, part };
+  const object = { track: PARTS, epoch: 0, kind: 3, sequence: 7n, part };
   return { case: "announce", value: { object, uri: `https://cdn.example/${part}.m4s` } };
 }
 

@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { CHUNK_SIZE } from "../src/media/limits.js";
+import { CHUNK_SIZE } from "../src/constants/media/limits.js";
 import { verify } from "../src/media/noble.js";
 import {
   decodeSigned,

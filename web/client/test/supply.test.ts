@@ -1,6 +1,6 @@
 /** Tests how a player's requests are answered, and what the viewer receives for them. */
 import { expect, test, vi } from "vitest";
-import { PARTS_INDEX } from "../src/media/limits.js";
+import { PARTS } from "../src/constants/model/ids.js";
 import { joined } from "../src/players/joined.js";
 import { CDN, LENGTH, bytesOf, pass, tree, urlOf } from "./tree.js";
 
@@ -146,7 +146,7 @@ test("a segment that grows is sent part by part", async () => {
   objects.length = 0;
   const part = (sequence: number, part: number) =>
     sign(sequence, 0, {
-      key: { track: PARTS_INDEX, kind: "part", part },
+      key: { track: PARTS, kind: "part", part },
       durationMs: 1_000,
       byteRange: { offset: part * LENGTH, length: LENGTH },
     });
@@ -157,7 +157,7 @@ test("a segment that grows is sent part by part", async () => {
   hold(part(37, 1));
   await pass(10);
   expect(replies.splice(0)).toMatchObject([{ type: "bytes" }]);
-  sign(37, 0, { key: { track: PARTS_INDEX }, length: 0 });
+  sign(37, 0, { key: { track: PARTS }, length: 0 });
   await pass(0);
   expect(replies).toEqual([{ type: "end" }]);
 });

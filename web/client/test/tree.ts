@@ -1,6 +1,6 @@
 /** A real supply whose viewer holds what a test gives it, and a CDN that answers at once. */
 import { vi } from "vitest";
-import { CHUNK_SIZE } from "../src/media/limits.js";
+import { CHUNK_SIZE } from "../src/constants/media/limits.js";
 import { hashOf } from "../src/media/statement.js";
 import { Supply } from "../src/players/supply.js";
 

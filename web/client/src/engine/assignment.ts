@@ -1,9 +1,9 @@
 /** Applies what changes the peer's tracks: session openings, assignments, and the player's choice. */
-import { PARTS_INDEX } from "../media/limits.js";
+import { MAX_STRIPES } from "../constants/core/frame.js";
+import { PARTS } from "../constants/model/ids.js";
 import type { TrustedKeys } from "../media/statement.js";
 import { setBypass } from "./bypass.js";
 import { cancelFetches } from "./fetching.js";
-import { MAX_STRIPES } from "./frame.js";
 import { offerAgain } from "./links.js";
 import { unsubscribe } from "./parents.js";
 import { childName, type RelayEngine } from "./relay_engine.js";
@@ -151,7 +151,7 @@ export function dropTrack(e: RelayEngine, track: Track): void {
   for (const link of e.links.values()) link.downstream.dropTrack(index);
   for (const object of e.ring.forgetTrack(index)) e.publish({ type: "evicted", object });
   // Without the parts, the player gets the whole segments.
-  const whole = e.trackOf(index - PARTS_INDEX);
+  const whole = e.trackOf(index - PARTS);
   if (!whole) return;
   whole.playout.stop();
   if (whole.newest) startAt(e, whole, whole.newest);

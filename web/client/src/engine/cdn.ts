@@ -1,5 +1,5 @@
 /** Splits the bodies of CDN responses into chunks, and limits how much is read from the CDN. */
-import { MAX_OBJECT_LEN } from "../media/limits.js";
+import { MAX_OBJECT_LEN } from "../constants/media/limits.js";
 import { chunkSize, type ByteRange, type ObjectKey, type ObjectKind } from "../media/object.js";
 import type { Descriptor } from "../media/statement.js";
 import { TokenBucket } from "./pacer.js";

@@ -2,11 +2,10 @@
  * Learns how fast the CDN delivers. It does the same as `peer/core/src/cdn_speed.rs`, which explains
  * the method. Times are in ms.
  */
+import { MEMORY } from "../constants/core/cdn_speed.js";
+import { SILENT_AFTER } from "../constants/core/liveness.js";
+import { REPLANNING } from "../constants/core/timing.js";
 import type { Descriptor } from "../media/statement.js";
-import { SILENT_AFTER } from "./liveness.js";
-import { REPLANNING } from "./timing.js";
-
-const MEMORY = 2_000;
 
 export class CdnSpeed {
   /** The time from a request to the head of its answer. */

@@ -6,7 +6,15 @@
  * go first, because a play-out deadline is near.
  */
 import { findLast } from "../compat/arrays.js";
-import { MAX_CHUNKS } from "../media/limits.js";
+import {
+  MAX_CANCELLED,
+  MAX_RECENT,
+  MAX_REQUESTS,
+  MAX_STEPS,
+  MAX_SUBSCRIPTIONS,
+  REQUEST_LIFETIME,
+} from "../constants/core/downstream.js";
+import { MAX_CHUNKS } from "../constants/media/limits.js";
 import { compareKeys, isPlayed, sameKey, type ObjectKey } from "../media/object.js";
 import { initOf } from "../media/statement.js";
 import type { ChunkRun, Cursor, Subscribe } from "./frame.js";
@@ -14,13 +22,6 @@ import { KeyMap } from "./key_map.js";
 import type { Ring } from "./ring.js";
 import { chunksOf, type RingObject } from "./ring_object.js";
 import { StatementCursor } from "./statement_cursor.js";
-
-const MAX_SUBSCRIPTIONS = 64;
-const MAX_REQUESTS = 128;
-const MAX_CANCELLED = 64;
-const MAX_RECENT = 16;
-const REQUEST_LIFETIME = 2_000;
-const MAX_STEPS = 4_096;
 
 /** The next item to send to a child. */
 export type Next =

@@ -2,17 +2,15 @@
  * Estimates when an object is needed, and when each source would deliver a chunk of it.
  * `peer/core/src/scheduler` explains the terms. Times are in ms from now.
  */
+import { SILENT_AFTER } from "../constants/core/liveness.js";
+import { WINDOW } from "../constants/core/scheduler/peers.js";
 import { isPlayed, sameKey, type ObjectKey } from "../media/object.js";
 import { isAlive, isInLan, isOpening } from "./links.js";
-import { SILENT_AFTER } from "./liveness.js";
 import { timeTo } from "./player.js";
 import type { RelayEngine } from "./relay_engine.js";
 import type { RingObject } from "./ring_object.js";
 import { CDN, COST, type Estimate } from "./scheduler.js";
 import type { Track } from "./track.js";
-
-/** A neighbour is asked for as many chunks as it delivers in this time and a round trip. */
-const WINDOW = 300;
 
 /** The work that comes before the chunk that is being scheduled. */
 export class Queues {

@@ -2,13 +2,15 @@
  * Reads objects from the CDN. Chunks are verified against the object's descriptor. Those that
  * arrive before it are held back until they can be verified.
  */
+import { FETCH_SILENCE, MISMATCHES_LAST } from "../constants/core/engine/fetching.js";
+import { SILENT_AFTER } from "../constants/core/liveness.js";
+import { MAX_FETCHES, MAX_FETCHES_FOR_CHILDREN } from "../constants/core/scheduler/limits.js";
 import { compareKeys, type ByteRange, type ObjectKey } from "../media/object.js";
 import { chunkFault, resourceRange } from "../media/statement.js";
 import { Body } from "./cdn.js";
 import type { ChunkRun } from "./frame.js";
 import { whenHashed } from "./hashing.js";
 import { hasLiveLink } from "./links.js";
-import { SILENT_AFTER } from "./liveness.js";
 import { comesInParts } from "./parts.js";
 import { giveUp, isNeeded } from "./player.js";
 import { accept } from "./receive.js";
@@ -19,14 +21,6 @@ import { CDN, type Reason } from "./scheduler.js";
 import type { Track } from "./track.js";
 import type { FetchUpdate } from "./types.js";
 
-const MAX_FETCHES = 6;
-/**
- * The maximum number of simultaneous requests for whole segments that the player gets in parts.
- * Only children need these segments. The other requests remain free for the parts.
- */
-const MAX_FETCHES_FOR_CHILDREN = 2;
-const FETCH_SILENCE = 3_000;
-const MISMATCHES_LAST = 60_000;
 const RETRY = { first: 200, most: 2_000 };
 
 /** Whether there may be another request for an object of this track. */

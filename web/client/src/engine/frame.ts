@@ -7,14 +7,24 @@
  * Invariant: for any input, {@link decodeFrame} returns a frame or throws a {@link FrameError}. It
  * checks only format and limits. The engine checks the order and the meaning of frames.
  */
-import * as wire from "../gen/espalier/wire/v1/wire_pb.js";
+import {
+  DATA_HEADER_LENGTH,
+  MAX_CONTROL_FRAME,
+  MAX_FRAME,
+  MAX_RANGES,
+  MAX_REASON,
+  MAX_STRIPES,
+  STATEMENT_HEADER_LENGTH,
+} from "../constants/core/frame.js";
+import { MAX_CHANNEL } from "../constants/core/frame/codec.js";
+import { DEEPEST } from "../constants/core/ids.js";
 import {
   CHUNK_SIZE,
   MAX_CHUNKS,
-  MAX_DEPTH,
   MAX_SIGNED_LEN,
   MAX_TRACK_INDEX,
-} from "../media/limits.js";
+} from "../constants/media/limits.js";
+import * as wire from "../gen/espalier/wire/v1/wire_pb.js";
 import type { ObjectKey } from "../media/object.js";
 import {
   create,
@@ -25,16 +35,8 @@ import {
 } from "../media/protobuf.js";
 import { objectFromWire, objectToWire } from "../media/statement.js";
 
-export const DATA_HEADER_LENGTH = 32;
-export const STATEMENT_HEADER_LENGTH = 9;
-export const MAX_FRAME = CHUNK_SIZE + DATA_HEADER_LENGTH;
-export const MAX_CONTROL_FRAME = 4_096;
-export const MAX_RANGES = 64;
-export const MAX_STRIPES = 16;
-export const MAX_REASON = 256;
 /** The protocol versions that this implementation supports. */
 export const VERSIONS = { min: 3, max: 3 } as const;
-const MAX_CHANNEL = 63;
 
 export interface Cursor {
   readonly object: ObjectKey;
@@ -174,7 +176,7 @@ export function decodeFrame(message: Uint8Array): Frame {
         type: name,
         track: track(read.track),
         stripe: stripe(read.stripe),
-        depth: read.depth <= MAX_DEPTH ? read.depth : 0,
+        depth: read.depth <= DEEPEST ? read.depth : 0,
       };
     }
     case "seek":

@@ -1,22 +1,21 @@
 /** The state of a link to a neighbour: its phase, its limits, and data being sent or received. */
+import { BEHIND } from "../constants/core/backlog.js";
+import {
+  CONTROL_RATE,
+  SLOW_AFTER,
+  STATEMENT_RATE,
+  UNEXPECTED_RATE,
+} from "../constants/core/link.js";
+import { PING_AFTER } from "../constants/core/liveness.js";
+import { LINE_MEMORY } from "../constants/core/timing.js";
 import { sameKey, type ObjectKey } from "../media/object.js";
 import { Downstream, type Next } from "./downstream.js";
 import type { StatementPart } from "./frame.js";
-import { Liveness, PING_AFTER, type Health } from "./liveness.js";
+import { Liveness, type Health } from "./liveness.js";
 import { Pace } from "./pace.js";
 import { TokenBucket } from "./pacer.js";
 import type { LinkSide } from "./types.js";
 import { Windowed } from "./windowed.js";
-import { LINE_MEMORY } from "./timing.js";
-
-const STATEMENT_RATE = [200, 20_000] as const;
-const CONTROL_RATE = [1_000, 10_000] as const;
-const UNEXPECTED_RATE = [1_000_000, 16 << 20] as const;
-
-/** A link is behind if more bytes wait: a chunk was added before the last one had left. */
-export const BEHIND = 64 * 1024;
-/** A link that has been behind for so many ms gets more connections. */
-const SLOW_AFTER = 3_000;
 
 export type Phase = "opening" | "up" | { readonly until: number };
 

@@ -1,4 +1,7 @@
 /** Opens, monitors and closes the links to neighbours. */
+import { MAX_OUTBOX, OPEN_TIMEOUT } from "../constants/core/engine/links.js";
+import { DEAD_AFTER, PING_AGAIN_AFTER, SILENT_AFTER } from "../constants/core/liveness.js";
+import { REPLANNING, SEPARATION } from "../constants/core/timing.js";
 import { renewFetches } from "./fetching.js";
 import {
   decodePing,
@@ -10,16 +13,13 @@ import {
   type Hello,
 } from "./frame.js";
 import { Link } from "./link.js";
-import { DEAD_AFTER, Liveness, PING_AGAIN_AFTER, SILENT_AFTER } from "./liveness.js";
+import { Liveness } from "./liveness.js";
 import type { RelayEngine } from "./relay_engine.js";
 import { sendStatement } from "./serving.js";
 import { inOrder, type LinkSide, type LinkState } from "./types.js";
 import { timed } from "./uplink.js";
-import { REPLANNING, SEPARATION } from "./timing.js";
 
 const RETRY = { first: 1_000, most: 8_000 };
-const MAX_OUTBOX = 256;
-const OPEN_TIMEOUT = 5_000;
 
 export function syncLinks(e: RelayEngine): void {
   const wanted = wantedLinks(e);

@@ -2,18 +2,17 @@
  * Tracks whether a neighbour is alive. Any received byte proves it. After a silence, a
  * ping asks for an answer. Silence counts only while something is expected, so idle links stay silent.
  */
+import {
+  DEAD_AFTER,
+  FIRST_INTERVAL,
+  IDLE_INTERVAL,
+  LAN_ROUND_TRIP,
+  PING_AFTER,
+  PING_AGAIN_AFTER,
+  RTT_INTERVAL,
+  SILENT_AFTER,
+} from "../constants/core/liveness.js";
 import { encodePing } from "./frame.js";
-
-export const PING_AFTER = 500;
-export const PING_AGAIN_AFTER = 250;
-export const RTT_INTERVAL = 5_000;
-/** How often a link that is not in use is pinged. */
-const IDLE_INTERVAL = 20_000;
-export const SILENT_AFTER = 1_000;
-export const DEAD_AFTER = 8_000;
-const LAN_ROUND_TRIP = 10;
-/** A new link is pinged at doubling intervals, from this one on. */
-const FIRST_INTERVAL = 100;
 
 export type Health = "alive" | "silent" | "dead";
 

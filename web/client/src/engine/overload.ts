@@ -2,8 +2,8 @@
  * Notices that relaying is too much for a viewer's processor or uplink. It does the same as
  * `peer/core/src/overload.rs`, which explains the method. Times are in ms.
  */
-import { PING_AFTER, PING_AGAIN_AFTER, SILENT_AFTER } from "./liveness.js";
-import { REPLANNING, SEPARATION } from "./timing.js";
+import { PING_AFTER, PING_AGAIN_AFTER, SILENT_AFTER } from "../constants/core/liveness.js";
+import { REPLANNING, SEPARATION } from "../constants/core/timing.js";
 
 export class Overload {
   /** The sum of the timers' delays, less a third of the time that has passed. */

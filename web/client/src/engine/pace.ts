@@ -1,7 +1,6 @@
 /** Learns how fast a neighbour delivers the chunks that it owes. Times are in ms. */
-import { SILENT_AFTER } from "./liveness.js";
-
-const UNTRIED = 100;
+import { SILENT_AFTER } from "../constants/core/liveness.js";
+import { UNTRIED } from "../constants/core/pace.js";
 
 export class Pace {
   /** The smoothed time between two chunks. */

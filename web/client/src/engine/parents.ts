@@ -2,10 +2,10 @@
  * Keeps one subscription per stripe at the assigned parent, and the feed open while no parent sends
  * statements. `peer/core/src/engine/parents.rs` explains the rules.
  */
+import { SILENT_AFTER } from "../constants/core/liveness.js";
 import { behind } from "../media/object.js";
 import type { Subscribe } from "./frame.js";
 import { failLink, isAlive, isOpening, send } from "./links.js";
-import { SILENT_AFTER } from "./liveness.js";
 import type { RelayEngine } from "./relay_engine.js";
 import { sendStatement } from "./serving.js";
 import { clearSpare } from "./statements.js";

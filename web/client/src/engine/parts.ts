@@ -3,7 +3,9 @@
  *
  * The rules are those of `peer/core/src/engine/parts.rs`, which explains them.
  */
-import { CHUNK_SIZE, PARTS_INDEX } from "../media/limits.js";
+import { PARTS_TIMEOUT } from "../constants/core/engine/parts.js";
+import { CHUNK_SIZE } from "../constants/media/limits.js";
+import { PARTS } from "../constants/model/ids.js";
 import type { ObjectKey } from "../media/object.js";
 import { chunkFault, chunkLength } from "../media/statement.js";
 import { accept } from "./receive.js";
@@ -11,14 +13,10 @@ import type { RelayEngine } from "./relay_engine.js";
 import type { RingObject } from "./ring_object.js";
 import type { Track } from "./track.js";
 
-/** How long a segment whose descriptor has arrived waits for missing parts, in ms. */
-const PARTS_TIMEOUT = 700;
-
 /** Returns the objects on the track of parts that contain an object's bytes, as far as known. */
 function piecesOf(e: RelayEngine, key: ObjectKey): RingObject[] {
   const kind = key.kind === "init" ? "init" : "part";
-  const pieceOf = (part: number) =>
-    e.ring.get({ ...key, track: key.track + PARTS_INDEX, kind, part });
+  const pieceOf = (part: number) => e.ring.get({ ...key, track: key.track + PARTS, kind, part });
   const pieces: RingObject[] = [];
   if (e.partsOf(key.track)?.differs) return pieces;
   for (let piece = pieceOf(0); piece; piece = pieceOf(pieces.length)) pieces.push(piece);

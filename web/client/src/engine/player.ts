@@ -1,4 +1,5 @@
 /** Follows the player, as `peer/core/src/engine/player.rs` describes. */
+import { MAX_FAILURES, UNLISTED_AFTER } from "../constants/core/engine/player.js";
 import { compareKeys, isPlayed, sameKey, type ObjectKey } from "../media/object.js";
 import { initOf } from "../media/statement.js";
 import { timeLeft } from "./estimates.js";
@@ -7,9 +8,6 @@ import type { RingObject } from "./ring_object.js";
 import { reclaim } from "./schedule.js";
 import { begin } from "./statements.js";
 import type { Track } from "./track.js";
-
-const UNLISTED_AFTER = 8;
-const MAX_FAILURES = 5;
 
 export function onPlayerWants(e: RelayEngine, key: ObjectKey, within = Infinity): void {
   const [track, object] = [e.trackOf(key.track), e.ring.get(key)];

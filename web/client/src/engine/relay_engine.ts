@@ -13,7 +13,8 @@
  * The engine uses no socket and no clock, takes its random numbers from a
  * seed, and does not know HLS.
  */
-import { PARTS_INDEX } from "../media/limits.js";
+import { BUSY_TICK, IDLE_TICK, TICK_AGAIN } from "../constants/core/engine.js";
+import { PARTS } from "../constants/model/ids.js";
 import type { ObjectKey } from "../media/object.js";
 import type { SignedStatement, TrustedKeys } from "../media/statement.js";
 import { NO_MESH, onAssignment, onTracksWanted, onWelcome } from "./assignment.js";
@@ -59,10 +60,6 @@ import {
   type TrackAssignment,
 } from "./types.js";
 
-const BUSY_TICK = 50;
-const IDLE_TICK = 500;
-/** Any event triggers the next tick if the last one is at least this long ago, in ms. */
-const TICK_AGAIN = 40;
 const MASK = BigInt("0xffffffffffffffff");
 
 export class RelayEngine {
@@ -287,7 +284,7 @@ export class RelayEngine {
 
   /** Returns the track that has this one's segments in parts, if this peer has it. */
   partsOf(index = NaN): Track | undefined {
-    return this.trackOf(index + PARTS_INDEX);
+    return this.trackOf(index + PARTS);
   }
 
   /**

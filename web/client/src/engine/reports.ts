@@ -1,4 +1,6 @@
 /** Reports the state of sources to the orchestrator. */
+import { LATE_OBJECTS, USUAL_OVER } from "../constants/core/engine/reports.js";
+import { REPLANNING } from "../constants/core/timing.js";
 import { isPlayed } from "../media/object.js";
 import { isAlive, isOpening, reportLink } from "./links.js";
 import type { RelayEngine } from "./relay_engine.js";
@@ -6,11 +8,6 @@ import { OPEN, PUSHED, type RingObject } from "./ring_object.js";
 import type { Stripe } from "./stripe.js";
 import type { Track } from "./track.js";
 import { sameSource, type Source, type SourceState } from "./types.js";
-import { REPLANNING } from "./timing.js";
-
-/** A source is reported as late after this many segments in a row, or four times as many parts. */
-const LATE_OBJECTS = 3;
-const USUAL_OVER = 30;
 
 /** Returns a stripe's source, and its state unless it is too new to have one. */
 export function sourceState(

@@ -2,20 +2,16 @@
  * The objects of all tracks, up to a limit in bytes. A chunk is in memory once, however many
  * children receive it.
  */
-import { PARTS_INDEX } from "../media/limits.js";
+import {
+  LISTED_BEFORE,
+  MAX_OBJECTS_PER_TRACK,
+  OBJECTS_OF_A_SEGMENT,
+} from "../constants/core/ring.js";
+import { PARTS } from "../constants/model/ids.js";
 import { compareKeys, isPlayed, sameKey, type ObjectKey } from "../media/object.js";
 import { initOf, sameBytes, type Descriptor, type SignedStatement } from "../media/statement.js";
 import { KeyMap } from "./key_map.js";
 import { RingObject } from "./ring_object.js";
-
-const MAX_OBJECTS_PER_TRACK = 1_024;
-/**
- * The number of objects of a segment on a track of parts: its parts, and the descriptor that says
- * that the segment is complete.
- */
-const OBJECTS_OF_A_SEGMENT = 5;
-/** The number of segments before the start with which a player may begin. */
-const LISTED_BEFORE = 2;
 
 export class Ring {
   readonly #objects = new KeyMap<RingObject>();
@@ -127,7 +123,7 @@ export class Ring {
    * newer objects need. Returns the keys of the removed objects that had chunks.
    */
   prune(track: number, segments = MAX_OBJECTS_PER_TRACK): ObjectKey[] {
-    const each = track < PARTS_INDEX ? 1 : OBJECTS_OF_A_SEGMENT;
+    const each = track < PARTS ? 1 : OBJECTS_OF_A_SEGMENT;
     const surplus = this.#objects.countOf(track) - segments * each;
     if (surplus <= 0) return [];
     // This runs in each tick. Usually the first of the newer objects needs the same init section as

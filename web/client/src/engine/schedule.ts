@@ -2,11 +2,13 @@
  * Runs the scheduler for each missing chunk, earliest deadline first, and sends the resulting
  * requests. Sources work through an object from its start, so a chunk changes its source from the end.
  */
+import { MAX_OBJECTS } from "../constants/core/engine/schedule.js";
+import { MAX_RANGES } from "../constants/core/frame.js";
 import { compareKeys, isInParts, isPlayed, sameKey, type ObjectKey } from "../media/object.js";
 import { chunkLength } from "../media/statement.js";
 import { Outlook, Queues, timeLeft, transferTime } from "./estimates.js";
 import { activeReads, cancelFetch, canFetch, fetchChunks } from "./fetching.js";
-import { MAX_RANGES, type ChunkRun } from "./frame.js";
+import { type ChunkRun } from "./frame.js";
 import { send } from "./links.js";
 import { seek } from "./offers.js";
 import { awaitsParts, takeFromParts } from "./parts.js";
@@ -16,9 +18,6 @@ import { chunksOf, OPEN, runs, type Claim, type RingObject } from "./ring_object
 import { CDN, choose, type Reason } from "./scheduler.js";
 import type { Track } from "./track.js";
 import { inOrder } from "./types.js";
-
-/** The maximum number of objects of a track that one pass examines. */
-const MAX_OBJECTS = 32;
 
 /** The chunks of an object that get another source. */
 interface Changes {

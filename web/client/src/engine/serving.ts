@@ -4,11 +4,13 @@
  *
  * Invariant: a slow child does not delay the others.
  */
-import { CHUNK_SIZE } from "../media/limits.js";
+import { MAX_FRAMES, RATED } from "../constants/core/engine/serving.js";
+import { DATA_HEADER_LENGTH } from "../constants/core/frame.js";
+import { CHUNK_SIZE } from "../constants/media/limits.js";
 import { isInParts } from "../media/object.js";
 import type { SignedStatement } from "../media/statement.js";
 import { isReading } from "./fetching.js";
-import { DATA_HEADER_LENGTH, encodeFrame, encodePing } from "./frame.js";
+import { encodeFrame, encodePing } from "./frame.js";
 import type { Link } from "./link.js";
 import { flushOutbox, isInLan, send } from "./links.js";
 import type { RelayEngine } from "./relay_engine.js";
@@ -19,9 +21,6 @@ import { inOrder } from "./types.js";
 /** The bytes of a link's limit that data and statements must leave free for more urgent frames. */
 const RESERVE_OF_DATA = 8 << 10;
 const RESERVE_OF_STATEMENTS = 4 << 10;
-const MAX_FRAMES = 1_024;
-/** The number of a track's newest objects that show its rate. */
-const RATED = 10;
 
 /**
  * Tells the uplink what one child of the tracks without stripes needs.

@@ -1,5 +1,8 @@
 /** Follows a player that is behind live or in a recording, as `peer/core/src/engine/shift.rs` describes. */
-import { CHUNK_SIZE, PARTS_INDEX } from "../media/limits.js";
+import { PREFETCHED } from "../constants/core/engine/shift.js";
+import { CHUNK_SIZE } from "../constants/media/limits.js";
+import { AHEAD } from "../constants/media/place.js";
+import { PARTS } from "../constants/model/ids.js";
 import { compareKeys, isPlayed, type ObjectKey } from "../media/object.js";
 import { fits, type Place } from "../media/place.js";
 import {
@@ -20,11 +23,6 @@ import { CDN } from "./scheduler.js";
 import { begin, clearSpare, list } from "./statements.js";
 import { Track } from "./track.js";
 
-/** How many segments a feed describes from its place on. */
-const AHEAD = 16;
-/** How many segments the peer pulls before the player asks for them. */
-const PREFETCHED = 2;
-
 /** The consecutive segments that a peer has of its main track. */
 interface Span {
   readonly track: number;
@@ -40,7 +38,7 @@ const isWithin = (count: number, from: ObjectKey | undefined, key: ObjectKey): b
 
 function inMaster(e: RelayEngine, index = NaN): MasterTrack | undefined {
   const tracks = e.master?.statement.type === "master" ? e.master.statement.tracks : [];
-  return tracks.find((it) => it.index === index % PARTS_INDEX);
+  return tracks.find((it) => it.index === index % PARTS);
 }
 
 export function onPlayerSeeks(e: RelayEngine, place: Place): void {

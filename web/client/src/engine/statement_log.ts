@@ -2,9 +2,8 @@
  * A track's statements in order of arrival. Each child has a position in it. A new child starts at
  * the end, and gets earlier descriptors from the ring.
  */
+import { MAX_ENTRIES } from "../constants/core/log.js";
 import type { SignedStatement } from "../media/statement.js";
-
-const MAX_ENTRIES = 2_048;
 
 export class StatementLog {
   readonly #entries: SignedStatement[] = [];

@@ -1,4 +1,5 @@
 /** Handles headers and descriptors, which the feed and other peers send. */
+import { MAX_SPARE, MAX_VERIFIED } from "../constants/core/engine/statements.js";
 import { behind, compareKeys, isPlayed, type ObjectKey } from "../media/object.js";
 import {
   decodeSigned,
@@ -22,10 +23,6 @@ import { sendStatement } from "./serving.js";
 import { onLocated, takeShifted } from "./shift.js";
 import type { Track } from "./track.js";
 import { inOrder, type FeedEvent } from "./types.js";
-
-const MAX_VERIFIED = 4_096;
-/** The number of segments whose descriptors are kept for a track that the peer does not receive. */
-const MAX_SPARE = 64;
 
 export function onFeed(e: RelayEngine, event: FeedEvent): void {
   e.dirty = true;

@@ -1,5 +1,5 @@
 /** One stripe of a track: its place in the tree, and the subscription at its parent. */
-import { MAX_DEPTH } from "../media/limits.js";
+import { DEEPEST } from "../constants/core/ids.js";
 import type { ObjectKey } from "../media/object.js";
 import type { Source, SourceState } from "./types.js";
 
@@ -42,7 +42,7 @@ export class Stripe {
   /** This peer's distance from the CDN in hops: 1 if the CDN feeds it, 0 if unknown. */
   get depth(): number {
     const above = this.subscribed?.depth ?? 0;
-    return above > 0 && above < MAX_DEPTH ? above + 1 : Number(this.isRoot);
+    return above > 0 && above < DEEPEST ? above + 1 : Number(this.isRoot);
   }
 
   get forwards(): boolean {

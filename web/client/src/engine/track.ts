@@ -1,24 +1,16 @@
 /** A track that this peer receives. */
+import { SILENT_AFTER } from "../constants/core/liveness.js";
+import { DEFAULT_TARGET, HANDOVER, PARTS_GRACE } from "../constants/core/track.js";
+import { PARTS } from "../constants/model/ids.js";
 import { compareKeys, isInParts, type ObjectKey } from "../media/object.js";
-import { PARTS_INDEX } from "../media/limits.js";
 import type { Place } from "../media/place.js";
 import type { MasterHeader, SignedStatement, TrackHeader } from "../media/statement.js";
 import { KeyMap } from "./key_map.js";
-import { SILENT_AFTER } from "./liveness.js";
 import { Playout } from "./playout.js";
 import { Rhythm } from "./rhythm.js";
 import { PUSHED, type RingObject } from "./ring_object.js";
 import { StatementLog } from "./statement_log.js";
 import { Stripe, type Assigned } from "./stripe.js";
-
-const DEFAULT_TARGET = 4_000;
-/**
- * The least grace for statements about parts, in ms. A signer's delays do not become shorter
- * because segments are divided into parts.
- */
-const PARTS_GRACE = 1_500;
-/** How long a player may need from the arrival of an object until it can show it, in ms. */
-const HANDOVER = 200;
 
 /** An object that a root reads from the CDN before its descriptor arrives. */
 export interface Unsigned {
@@ -125,7 +117,7 @@ export class Track {
     const whole = this.name.replace(/-parts$/, "");
     const found = master.tracks.find((track) => track.name === whole);
     if (!found) return;
-    this.index = whole === this.name ? found.index : found.index + PARTS_INDEX;
+    this.index = whole === this.name ? found.index : found.index + PARTS;
   }
 
   get isInParts(): boolean {

@@ -4,40 +4,42 @@
  * It does the same as `peer/core/src/uplink.rs`, which explains the method. Times are in ms, and
  * rates in bit/s on the wire. Private members have `#` names, which the bundler can shorten.
  */
-import { CHUNK_SIZE } from "../media/limits.js";
-import { BEHIND } from "./link.js";
-import { SILENT_AFTER } from "./liveness.js";
+import { BEHIND } from "../constants/core/backlog.js";
+import { SILENT_AFTER } from "../constants/core/liveness.js";
+import { LINE_MEMORY } from "../constants/core/timing.js";
+import {
+  ACKNOWLEDGED,
+  ASYMMETRY,
+  AT_ONCE,
+  CARRIED_OVER,
+  DEEPEST_FALL,
+  FALL,
+  FIRST,
+  FIRST_RISE,
+  IDLE,
+  IN_USE,
+  LONGEST_MESSAGE,
+  LOWEST,
+  MOST_FRAGMENTS,
+  NEAR_RISE,
+  OVERDUE,
+  PING_INTERVAL,
+  PROBES,
+  PROBE_INTERVAL,
+  READING,
+  REPORTED_OVER,
+  RISE,
+  TARGET,
+} from "../constants/core/uplink.js";
+import { PRECISION } from "../constants/core/uplink/noise.js";
+import { TIMED } from "../constants/core/uplink/nonce.js";
+import { TOLERANCE } from "../constants/core/uplink/unanswered.js";
+import { CHUNK_SIZE } from "../constants/media/limits.js";
 import { TokenBucket } from "./pacer.js";
 import { Windowed } from "./windowed.js";
-import { LINE_MEMORY } from "./timing.js";
 
-const TARGET = 6;
-const PRECISION = 2;
-const PROBES = 4;
-const PING_INTERVAL = 100;
-const PROBE_INTERVAL = 200;
-const OVERDUE = 3;
-/** The changes of the rate per mille. */
-const RISE = 60;
-const FIRST_RISE = 200;
-const NEAR_RISE = 500;
-const FALL = 100;
-const DEEPEST_FALL = 500;
-const IN_USE = 3;
-const FIRST = 3_000_000;
-const ASYMMETRY = 12;
-const LOWEST = 256_000;
-const REPORTED_OVER = 5_000;
-const CARRIED_OVER = 3_000;
-const LONGEST_MESSAGE = 20;
-const MOST_FRAGMENTS = 8;
-const AT_ONCE = 5;
 /** The same where timers fire once a second, so that mostly the answers to pings let it send. */
 const AT_ONCE_THROTTLED = 100;
-const IDLE = 2_400;
-const ACKNOWLEDGED = 25;
-const READING = 100;
-const TOLERANCE = 30;
 const MEAN_OVER = 20_000;
 
 interface Probe {
@@ -446,8 +448,6 @@ const isLong = (wait: number): boolean =>
 /** Returns `pace` for each {@link TARGET} in this time. */
 const part = (ms: number, pace: number): number => Math.floor((ms * pace) / TARGET);
 
-/** The first half of a nonce that asks for the time of arrival. */
-const TIMED = 0x7469_6d65;
 /** The clock in answers counts tenths of a millisecond. */
 const TICKS = 10;
 

@@ -1,5 +1,6 @@
 /** The keys of objects, and the order in which objects are sent. */
-import { CHUNK_SIZE, PART_CHUNK_SIZE, PARTS_INDEX } from "./limits.js";
+import { CHUNK_SIZE, PART_CHUNK_SIZE } from "../constants/media/limits.js";
+import { PARTS } from "../constants/model/ids.js";
 
 /**
  * The kinds in the order in which they are sent: an init section comes before the parts and
@@ -42,7 +43,7 @@ export function segmentKey(track: number, epoch: number, sequence: bigint): Obje
 
 /** Whether a track index belongs to a track of parts. */
 export function isInParts(track: number): boolean {
-  return track >= PARTS_INDEX;
+  return track >= PARTS;
 }
 
 /** Whether its track plays an object of this kind: parts on a track of parts, else segments. */

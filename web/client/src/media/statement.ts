@@ -9,8 +9,23 @@
  * statement to the engine.
  */
 import { _SHA256 } from "@noble/hashes/sha2.js";
+import { HASH_LEN } from "../constants/media/chunk.js";
+import {
+  MAX_CHUNKS,
+  MAX_LINES,
+  MAX_LINE_LEN,
+  MAX_MASTER_LEN,
+  MAX_OBJECT_LEN,
+  MAX_SEGMENT_MS,
+  MAX_SIGNED_LEN,
+  MAX_STATEMENT_LEN,
+  MAX_TRACK_INDEX,
+  MAX_TRACK_NAME_LEN,
+  MAX_URI_LEN,
+} from "../constants/media/limits.js";
+import { SIGNING_DOMAIN } from "../constants/media/signed.js";
+import { MAX_TRACKS } from "../constants/model/lib.js";
 import * as wire from "../gen/espalier/wire/v1/wire_pb.js";
-import * as limits from "./limits.js";
 import { chunkSize, initKey, type ByteRange, type ObjectKey } from "./object.js";
 import { fromBinary, toBinary, type MessageInitShape } from "./protobuf.js";
 
@@ -98,8 +113,7 @@ export interface TrustedKey {
 /** Trusted keys by their ids in hexadecimal. */
 export type TrustedKeys = ReadonlyMap<string, TrustedKey>;
 
-const DOMAIN = new TextEncoder().encode("espalier.statement.v1\0");
-const HASH_LENGTH = 32;
+const signingPrefix = new TextEncoder().encode(SIGNING_DOMAIN);
 
 export function hex(bytes: Uint8Array): string {
   let text = "";
@@ -126,7 +140,7 @@ export function hashOf(bytes: Uint8Array): Uint8Array {
 
 /** Decodes and verifies an encoded `Signed`. Throws a {@link StatementError}. */
 export function decodeSigned(encoded: Uint8Array, trusted: TrustedKeys): SignedStatement {
-  if (encoded.length > limits.MAX_SIGNED_LEN)
+  if (encoded.length > MAX_SIGNED_LEN)
     throw new StatementError("too_long", `the statement is too long: ${encoded.length} bytes`);
   const { payload, signature, keyId: id } = read(() => fromBinary(wire.SignedSchema, encoded));
   return fromParts(payload, signature, id, trusted);
@@ -142,7 +156,7 @@ export function fromParts(
   id: Uint8Array,
   trusted: TrustedKeys,
 ): SignedStatement {
-  if (payload.length > limits.MAX_STATEMENT_LEN)
+  if (payload.length > MAX_STATEMENT_LEN)
     throw new StatementError("too_long", `the statement is too long: ${payload.length} bytes`);
   if (signature.length !== 64)
     throw new StatementError("signature", "the signature does not match");
@@ -168,9 +182,9 @@ export function encodeSigned(
 
 /** Returns the bytes that a signature covers. */
 export function signedBytes(payload: Uint8Array): Uint8Array<ArrayBuffer> {
-  const signed = new Uint8Array(DOMAIN.length + payload.length);
-  signed.set(DOMAIN);
-  signed.set(payload, DOMAIN.length);
+  const signed = new Uint8Array(signingPrefix.length + payload.length);
+  signed.set(signingPrefix);
+  signed.set(payload, signingPrefix.length);
   return signed;
 }
 
@@ -183,7 +197,7 @@ function read<T>(decode: () => T): T {
 }
 
 export function chunkCount(descriptor: Descriptor): number {
-  return descriptor.chunkHashes.length / HASH_LENGTH;
+  return descriptor.chunkHashes.length / HASH_LEN;
 }
 
 /** Returns the length of a chunk in bytes, or undefined if the object has no such chunk. */
@@ -194,7 +208,7 @@ export function chunkLength(descriptor: Descriptor, index: number): number | und
 }
 
 export function chunkHash(descriptor: Descriptor, index: number): Uint8Array {
-  return descriptor.chunkHashes.subarray(index * HASH_LENGTH, (index + 1) * HASH_LENGTH);
+  return descriptor.chunkHashes.subarray(index * HASH_LEN, (index + 1) * HASH_LEN);
 }
 
 /** Checks a chunk, whose `hash` may be known, against its descriptor. Returns what is wrong, if anything. */
@@ -265,8 +279,8 @@ function fromWire(statement: wire.Statement): Statement {
 }
 
 function masterFromWire(master: wire.MasterHeader): MasterHeader {
-  within(master.tracks.length, limits.MAX_TRACKS, "the track list");
-  textWithin(master.playlist, limits.MAX_MASTER_LEN, "the master playlist");
+  within(master.tracks.length, MAX_TRACKS, "the track list");
+  textWithin(master.playlist, MAX_MASTER_LEN, "the master playlist");
   if (master.tracks.length === 0) invalid("the track list is missing");
   const tracks = master.tracks.map(trackFromWire);
   const names = new Set(tracks.map((track) => track.name));
@@ -287,11 +301,11 @@ const TRACK_KINDS: readonly (TrackKind | undefined)[] = [
 function trackFromWire(track: wire.Track): MasterTrack {
   const kind = TRACK_KINDS[track.kind] ?? invalid("track kind is missing");
   if (!/^[a-z0-9-]+$/.test(track.name)) invalid("track name is malformed");
-  within(track.name.length, limits.MAX_TRACK_NAME_LEN, "track name");
-  textWithin(track.group, limits.MAX_LINE_LEN, "group");
-  within(track.backupUris.length, limits.MAX_TRACKS, "backup_uris");
-  within(track.playsWith.length, limits.MAX_TRACKS, "plays_with");
-  for (const group of track.playsWith) textWithin(group, limits.MAX_LINE_LEN, "plays_with");
+  within(track.name.length, MAX_TRACK_NAME_LEN, "track name");
+  textWithin(track.group, MAX_LINE_LEN, "group");
+  within(track.backupUris.length, MAX_TRACKS, "backup_uris");
+  within(track.playsWith.length, MAX_TRACKS, "plays_with");
+  for (const group of track.playsWith) textWithin(group, MAX_LINE_LEN, "plays_with");
   return {
     index: trackIndex(track.index),
     name: track.name,
@@ -307,7 +321,7 @@ function trackFromWire(track: wire.Track): MasterTrack {
 
 function headerFromWire(header: wire.TrackHeader): TrackHeader {
   if (header.targetDurationMs === 0) invalid("target duration is missing");
-  within(header.targetDurationMs, limits.MAX_SEGMENT_MS, "target duration");
+  within(header.targetDurationMs, MAX_SEGMENT_MS, "target duration");
   return {
     type: "track",
     track: trackIndex(header.track),
@@ -321,16 +335,15 @@ function headerFromWire(header: wire.TrackHeader): TrackHeader {
 }
 
 function descriptorFromWire(object: wire.Descriptor): Descriptor {
-  if (object.length > BigInt(limits.MAX_OBJECT_LEN)) invalid("length exceeds its limit");
+  if (object.length > BigInt(MAX_OBJECT_LEN)) invalid("length exceeds its limit");
   const length = Number(object.length);
   const key =
     objectFromWire(object.key ?? invalid("key is missing")) ?? invalid("key is malformed");
   const chunks = Math.ceil(length / chunkSize(key.kind));
-  if (chunks > limits.MAX_CHUNKS) invalid("length exceeds its limit");
-  if (object.chunkHashes.length !== chunks * HASH_LENGTH)
+  if (chunks > MAX_CHUNKS) invalid("length exceeds its limit");
+  if (object.chunkHashes.length !== chunks * HASH_LEN)
     invalid("the list of chunk hashes is malformed");
-  if (object.durationUs > BigInt(limits.MAX_SEGMENT_MS) * 1000n)
-    invalid("duration exceeds its limit");
+  if (object.durationUs > BigInt(MAX_SEGMENT_MS) * 1000n) invalid("duration exceeds its limit");
   return {
     type: "object",
     key,
@@ -352,7 +365,7 @@ function descriptorFromWire(object: wire.Descriptor): Descriptor {
 export function objectFromWire(key: wire.ObjectKey): ObjectKey | undefined {
   const kind = ([undefined, "segment", "init", "part"] as const)[key.kind];
   const { track, epoch, sequence, part } = key;
-  if (!kind || track > limits.MAX_TRACK_INDEX || (kind !== "part" && part !== 0)) return undefined;
+  if (!kind || track > MAX_TRACK_INDEX || (kind !== "part" && part !== 0)) return undefined;
   return { track, epoch, kind, sequence, part };
 }
 
@@ -370,19 +383,19 @@ function rangeFromWire(range: wire.ByteRange, length: number): ByteRange {
 }
 
 function trackIndex(index: number): number {
-  within(index, limits.MAX_TRACK_INDEX, "track index");
+  within(index, MAX_TRACK_INDEX, "track index");
   return index;
 }
 
 function uriOf(uri: string): string {
-  textWithin(uri, limits.MAX_URI_LEN, "URI");
+  textWithin(uri, MAX_URI_LEN, "URI");
   return uri || invalid("URI is missing");
 }
 
 function linesOf(lines: string[], name: string): string[] {
-  within(lines.length, limits.MAX_LINES, name);
+  within(lines.length, MAX_LINES, name);
   for (const line of lines) {
-    textWithin(line, limits.MAX_LINE_LEN, name);
+    textWithin(line, MAX_LINE_LEN, name);
     if (!line.startsWith("#") || /[\r\n]/.test(line)) invalid(`${name} is malformed`);
   }
   return lines;

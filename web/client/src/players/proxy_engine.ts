@@ -7,8 +7,8 @@
  * run `proto/conformance/proxy.json`.
  */
 import { lastOf } from "../compat/arrays.js";
+import { PARTS } from "../constants/model/ids.js";
 import type { Publication } from "../engine/types.js";
-import { PARTS_INDEX } from "../media/limits.js";
 import { isInParts } from "../media/object.js";
 import { fits, placeOfUrl } from "../media/place.js";
 import type { MasterTrack } from "../media/statement.js";
@@ -253,7 +253,7 @@ export class ProxyEngine {
     if (type === "chunk") {
       this.#chunkAt = now;
     } else if (type === "listed") {
-      this.#begun.add(publication.descriptor.key.track % PARTS_INDEX);
+      this.#begun.add(publication.descriptor.key.track % PARTS);
     } else if (type === "bypass") {
       this.reception.bypassed[publication.active ? "add" : "delete"](
         publication.track.replace("-parts", ""),

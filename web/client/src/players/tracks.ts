@@ -3,7 +3,7 @@
  * those that the player has taken from the tree, and else those in the track's playlist. Pure.
  */
 import { findLast, lastOf } from "../compat/arrays.js";
-import { PARTS_INDEX } from "../media/limits.js";
+import { PARTS } from "../constants/model/ids.js";
 import type { Descriptor, MasterHeader, MasterTrack } from "../media/statement.js";
 import type { Context } from "./context.js";
 import type { Requested } from "./matcher.js";
@@ -44,12 +44,12 @@ export class Tracks {
   }
 
   get hasParts(): boolean {
-    return this.all.some(({ index }) => this.descriptors(index + PARTS_INDEX).length > 0);
+    return this.all.some(({ index }) => this.descriptors(index + PARTS).length > 0);
   }
 
   /** Returns a track's descriptors: those of its whole segments, or else of its parts. */
   objects({ index }: MasterTrack): readonly Descriptor[] {
-    const [whole, parts] = [this.descriptors(index), this.descriptors(index + PARTS_INDEX)];
+    const [whole, parts] = [this.descriptors(index), this.descriptors(index + PARTS)];
     return whole.length > 0 ? whole : parts;
   }
 
@@ -109,7 +109,7 @@ export class Tracks {
 
   #examples(track: MasterTrack): string[][] {
     const { name, index } = track;
-    const newest = [index, index + PARTS_INDEX].flatMap((one) => this.descriptors(one).slice(-64));
+    const newest = [index, index + PARTS].flatMap((one) => this.descriptors(one).slice(-64));
     const signed = ["segment", "part"].map((kind) =>
       newest.flatMap(({ key, uri }) => (key.kind === kind ? uri : [])).slice(-EXAMPLES),
     );

@@ -3,8 +3,7 @@
  *
  * It is pure, and does the same as `peer/core/src/backlog.rs`, which explains the method.
  */
-
-import { BEHIND } from "../engine/link.js";
+import { BEHIND } from "../constants/core/backlog.js";
 
 /** The queue of one link at the last reading. */
 export interface Reading {

@@ -2,7 +2,8 @@
  * Numbers the frames of a link that has several connections, and restores their order. It does the
  * same as `peer/core/src/bundle.rs`.
  */
-const NUMBERED = 11;
+import { NUMBERED } from "../constants/core/bundle.js";
+
 const PREFIX = 5;
 const MAX_EARLY = { frames: 8_192, bytes: 16 << 20 };
 

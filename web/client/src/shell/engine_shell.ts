@@ -3,7 +3,7 @@
  * engine's commands. It lives as long as the viewer's session.
  */
 import { reportUncaught } from "../compat/errors.js";
-import { DEAD_AFTER } from "../engine/liveness.js";
+import { DEAD_AFTER } from "../constants/core/liveness.js";
 import { LEAST_HOLD_BACK } from "../engine/timing.js";
 import { RelayEngine } from "../engine/relay_engine.js";
 import { sourceState } from "../engine/reports.js";

@@ -4,9 +4,9 @@
  * that fails goes to the next one.
  */
 import { throwIfAborted } from "../compat/signals.js";
+import { PARTS } from "../constants/model/ids.js";
 import type { FetchUpdate } from "../engine/types.js";
 import { elsewhere } from "../media/backups.js";
-import { PARTS_INDEX } from "../media/limits.js";
 import { isInParts, type ByteRange, type ObjectKey } from "../media/object.js";
 import type { Descriptor, MasterTrack } from "../media/statement.js";
 import { RetryLimiter, serverOf, type Outcome } from "./retry-limiter.js";
@@ -95,7 +95,7 @@ export class Fetcher {
 
   /** Returns the URLs of an object in the order in which to try them. */
   #addresses(uri: string, object: ObjectKey): string[] {
-    const track = this.tracks.find(({ index }) => index === object.track % PARTS_INDEX);
+    const track = this.tracks.find(({ index }) => index === object.track % PARTS);
     const now = performance.now();
     const until = (one: string): number => Math.max(now, this.#avoided.get(serverOf(one)) ?? 0);
     const all = [uri, ...(track ? elsewhere(uri, track) : [])];
