@@ -5,12 +5,13 @@ use std::io::Write as _;
 use clap::Parser;
 use clap::builder::PossibleValuesParser;
 use espalier_peer_core::Reason;
+use espalier_testing_audience_sim::FrontEnd;
 use espalier_testing_audience_sim::audience::{Delivery, Fault, Figures, scenes};
 
 /// Prints what simulated audiences see with Espalier, and with the CDN alone (the control)
 #[derive(Parser)]
 #[command(
-    after_help = "Examples:\n  audience --seeds 10 office tight\n  audience --first 7 --seeds 1 homes"
+    after_help = "Examples:\n  audience --seeds 10 office tight\n  audience --first 7 --seeds 1 homes\n  audience --pages 50 --speed 25 homes\n  ESPALIER_TRACE=1 audience --seeds 1 --homes 12 visits"
 )]
 struct Arguments {
     /// The scenes to run [default: all with up to 100 viewers]
@@ -55,6 +56,18 @@ struct Arguments {
     /// What the faulty guests do [default: each of these in turn]
     #[arg(long, requires = "guests", value_parser = Fault::ALL.map(|entry| entry.0))]
     fault: Option<String>,
+    /// The percentage of viewers with pages; the others have native peers [default: the scene's own]
+    #[arg(long, value_parser = clap::value_parser!(u64).range(..=100))]
+    pages: Option<u64>,
+    /// Gives the pages the script for any player instead of the adapter for hls.js
+    #[arg(long)]
+    script: bool,
+    /// The speed of the pages' CPUs, in percent of the usual one
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u16).range(1..))]
+    speed: u16,
+    /// The cores of the computer that the pages of `visits` and `browsers-*` share [default: 2]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1_024))]
+    cores: Option<u32>,
 }
 
 fn main() -> std::io::Result<()> {
@@ -73,6 +86,10 @@ fn main() -> std::io::Result<()> {
         longer,
         guests,
         fault,
+        pages,
+        script,
+        speed,
+        cores,
     } = Arguments::parse();
     let fault =
         Fault::ALL.into_iter().find(|entry| Some(entry.0) == fault.as_deref()).map(|entry| entry.1);
@@ -92,7 +109,10 @@ fn main() -> std::io::Result<()> {
             let scene = if wider { scene.with_wider_uplink() } else { scene };
             let scene = if when_needed { scene.when_needed() } else { scene };
             let scene = consent.map_or(scene, |consent| scene.with_consent(consent));
-            let scene = scene.longer(longer);
+            let scene = pages.map_or(scene, |pages| scene.with_pages(pages));
+            let scene = if script { scene.with_front_end(FrontEnd::Script) } else { scene };
+            let scene = cores.map_or(scene, |cores| scene.with_cores(cores));
+            let scene = scene.with_speed(f64::from(speed) / 100.0).longer(longer);
             let count = if no_controls { 1 } else { 2 + usize::from(scene.has_small_origin()) };
             for (name, delivery) in &DELIVERIES[if unlimited { 2..3 } else { 0..count }] {
                 let figures = scene.run_all(&seeds, *delivery);
@@ -125,7 +145,7 @@ const DELIVERIES: [(&str, Delivery); 3] = [
     ("unlimited CDN", Delivery::UnlimitedCdn),
 ];
 
-const COLUMNS: [Column; 34] = [
+const COLUMNS: [Column; 36] = [
     ("stalled, s", 1, |run| run.stalled.as_secs_f64()),
     ("in the median seed, s", 1, |run| run.stalled_in_run(50).as_secs_f64()),
     ("in the worst seed, s", 1, |run| run.stalled_in_run(100).as_secs_f64()),
@@ -164,4 +184,6 @@ const COLUMNS: [Column; 34] = [
     ("urgent, %", 1, |run| run.from_cdn(Reason::Urgent)),
     ("only source, %", 1, |run| run.from_cdn(Reason::OnlySource)),
     ("others late, %", 1, |run| run.from_cdn(Reason::OthersLate)),
+    ("connections of a page", 1, Figures::links_per_visit),
+    ("cores busy", 2, Figures::cores_busy),
 ];

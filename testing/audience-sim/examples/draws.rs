@@ -20,17 +20,20 @@ struct Arguments {
     /// Succeeds if at most so many draws in a thousand are later, dearer or less shared. A wrong answer always fails
     #[arg(long, default_value_t = 0, value_name = "PER_MILLE")]
     tolerate: u64,
+    /// The chance in percent that a viewer has a page instead of a native peer
+    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=100))]
+    pages: u64,
 }
 
 fn main() -> std::io::Result<ExitCode> {
-    let Arguments { seeds, first, tolerate } = Arguments::parse();
+    let Arguments { seeds, first, tolerate, pages } = Arguments::parse();
     let next = AtomicU64::new(0);
     let failed = AtomicU64::new(0);
     let was_wrong = AtomicBool::new(false);
     let work = || -> std::io::Result<()> {
         let numbers = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
         for number in numbers.take_while(|number| *number < seeds) {
-            let draw = Draw::new(u64::from(first) + number);
+            let draw = Draw::new(u64::from(first) + number).with_pages(pages);
             let violations = draw.check();
             let mut out = std::io::stdout().lock();
             if !violations.is_empty() {

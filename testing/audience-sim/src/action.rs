@@ -14,12 +14,24 @@ impl Action {
         Self(Box::new(run))
     }
 
+    pub(crate) fn nothing() -> Self {
+        Self::new(|_| ())
+    }
+
     /// Creates an action that waits while the peer is suspended, and is dropped if the peer is dead.
     pub(crate) fn at_peer(peer: PeerId, run: impl FnOnce(&mut Network) + 'static) -> Self {
         Self::new(move |network| match network.nodes.get_mut(&peer).filter(|node| node.alive) {
             Some(node) if node.frozen => node.held_back.push_back(Self::new(run)),
             Some(_) => run(network),
             None => {}
+        })
+    }
+
+    /// The same for a peer that may be a page, whose browser receives while the page is suspended.
+    pub(crate) fn at_end_of_link(peer: PeerId, run: impl FnOnce(&mut Network) + 'static) -> Self {
+        Self::new(move |network| match network.is_page(peer) {
+            true => run(network),
+            false => Self::at_peer(peer, run).0(network),
         })
     }
 

@@ -13,7 +13,7 @@ use crate::network::Network;
 use crate::origin::MASTER_URL;
 
 /// The length of the pieces in which an answer arrives, in bytes.
-const PIECE: usize = 16_000;
+pub(crate) const PIECE: usize = 16_000;
 /// The time from a request until the first byte of its answer, in an ideal network.
 const FIRST_BYTE: Duration = Duration::from_millis(20);
 

@@ -21,6 +21,7 @@ pub(crate) enum Ticket {
     Engine(FetchId),
     Call(CallId),
     Player(u64),
+    Page(u64),
 }
 
 /// A connection to the CDN, with HTTP/1.1.

@@ -16,7 +16,7 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of unacknowledged bytes that an engine may have on one link.
 const LINK_LIMIT: u64 = 192 << 10;
 /// The messages of ICE, DTLS and SCTP that open a link.
-const HANDSHAKE: u8 = 12;
+pub(crate) const HANDSHAKE: u8 = 12;
 const STATEMENT: u8 = 2;
 const DATA: u8 = 3;
 
@@ -43,6 +43,22 @@ struct Connection {
 }
 
 impl LinkInUse {
+    fn new(id: u64, latency: Duration, flows: Option<[FlowId; 2]>) -> Self {
+        Self {
+            id,
+            latency,
+            connections: vec![Connection { buffered: [0; 2], flows }],
+            early: None,
+            backlogs: Default::default(),
+            bundles: Default::default(),
+        }
+    }
+
+    /// Returns the flow from a peer on one of the connections.
+    fn flow(&self, connection: usize, from: PeerId, to: PeerId) -> Option<FlowId> {
+        Some(self.connections[connection].flows?[usize::from(from > to)])
+    }
+
     fn buffered(&self, side: usize) -> u64 {
         self.connections.iter().map(|connection| connection.buffered[side]).sum()
     }
@@ -62,6 +78,9 @@ impl Network {
                 now + OPEN_TIMEOUT,
                 Action::new(move |network| network.give_up(from, to, attempt)),
             );
+        }
+        if self.is_page(to) {
+            return self.connect_to_page(from, to, side);
         }
         self.at(
             now + self.ways.setup(from, to),
@@ -92,20 +111,59 @@ impl Network {
         };
         let offers = self.pending.remove(&(a, b)).is_some_and(|(side, _)| side == LinkSide::Offer);
         self.pending.remove(&(b, a));
-        let link = LinkInUse {
-            id: self.queue.next_serial(),
-            latency,
-            connections: vec![Connection { buffered: [0; 2], flows }],
-            early: flows.map(|_| if offers { a } else { b }),
-            backlogs: Default::default(),
-            bundles: Default::default(),
-        };
+        let early = flows.map(|_| if offers { a } else { b });
+        let link = LinkInUse { early, ..LinkInUse::new(self.queue.next_serial(), latency, flows) };
         self.links.insert(pair(a, b), link);
         self.tell(a, Event::LinkUp { peer: b });
         self.tell(b, Event::LinkUp { peer: a });
     }
 
+    /// Begins a link with a connection whose first flow leads to the page.
+    pub(crate) fn link_to_page(&mut self, native: PeerId, page: PeerId, mut flows: [FlowId; 2]) {
+        flows.rotate_left(usize::from(native > page));
+        let latency = self.ways.between(native, page).unwrap_or_default();
+        let link = LinkInUse::new(self.queue.next_serial(), latency, Some(flows));
+        self.links.insert(pair(native, page), link);
+    }
+
+    pub(crate) fn extend_link_to_page(
+        &mut self,
+        native: PeerId,
+        page: PeerId,
+        mut flows: [FlowId; 2],
+    ) {
+        flows.rotate_left(usize::from(native > page));
+        let (from, to) = pair(native, page);
+        self.add_connection(self.links[&(from, to)].id, from, to, Some(flows));
+    }
+
+    pub(crate) fn receive_from_page(
+        &mut self,
+        native: PeerId,
+        page: PeerId,
+        is_ping: bool,
+        message: Bytes,
+    ) {
+        let receive = Action::at_peer(native, move |network| match is_ping {
+            true => network.tell(native, Event::Ping { peer: page, bytes: message }),
+            false if message.is_empty() => {}
+            false => network.take_frames(page, native, message),
+        });
+        receive.0(self);
+    }
+
+    /// Ends a link, if the page has closed one of its connections. The flow is the one from the page.
+    pub(crate) fn close_native_end(&mut self, native: PeerId, page: PeerId, flow: FlowId) {
+        let Some(link) = self.links.get(&pair(native, page)) else { return };
+        if (0..link.connections.len()).any(|number| link.flow(number, page, native) == Some(flow)) {
+            self.disconnect(page, native);
+        }
+    }
+
     pub(crate) fn add_connections(&mut self, a: PeerId, b: PeerId) {
+        if self.is_page(b) {
+            return self.offer_further_connections(a, b);
+        }
         let (from, to) = pair(a, b);
         let Some(found) = self.links.get(&(from, to)) else { return };
         let link = found.id;
@@ -147,7 +205,14 @@ impl Network {
                 }
             }
             let at = self.now + link.latency * 2;
-            let closed = Action::at_peer(to, move |network| network.close(to, from));
+            let closed = match self.is_page(to) {
+                true => Action::new(move |network| {
+                    let numbers = 0..link.connections.len();
+                    let flows = numbers.filter_map(|number| link.flow(number, from, to));
+                    flows.for_each(|flow| network.close_at_page(to, flow));
+                }),
+                false => Action::at_peer(to, move |network| network.close(to, from)),
+            };
             self.at(at, closed);
         }
     }
@@ -200,15 +265,16 @@ impl Network {
         {
             let at = self.now.max(free) + found.latency;
             let link = found.id;
-            let ping = Action::at_peer(to, move |network| {
-                if network.links.get(&pair(from, to)).is_some_and(|found| found.id == link) {
+            let flow = found.flow(0, from, to);
+            let ping = Action::at_end_of_link(to, move |network| {
+                if let Some(flow) = flow.filter(|_| network.is_page(to)) {
+                    network.receive_at_page(to, flow, true, message);
+                } else if network.links.get(&pair(from, to)).is_some_and(|found| found.id == link) {
                     network.tell(to, Event::Ping { peer: from, bytes: message });
                 }
             });
-            match (&mut self.lines, found.connections[0].flows) {
-                (Some(lines), Some(flows)) => {
-                    lines.internet.ping(flows[usize::from(from > to)], ping, self.now)
-                }
+            match (&mut self.lines, flow) {
+                (Some(lines), Some(flow)) => lines.internet.ping(flow, ping, self.now),
                 (_, _) => self.at(at, ping),
             }
         }
@@ -250,7 +316,7 @@ impl Network {
         if !prefix.is_empty() {
             message = [&prefix, &message[..]].concat().into();
         }
-        let arrive = Action::at_peer(to, move |network| {
+        let arrive = Action::at_end_of_link(to, move |network| {
             network.arrive((link, connection), from, to, message)
         });
         if let (Some(lines), Some(flows)) = (&mut self.lines, found.connections[connection].flows) {
@@ -285,6 +351,14 @@ impl Network {
             network.acknowledge((link, connection), from, to, length)
         });
         self.queue.add(self.now + found.latency, acknowledge);
+        match found.flow(connection, from, to).filter(|_| self.is_page(to)) {
+            Some(flow) => self.receive_at_page(to, flow, false, message),
+            None => self.take_frames(from, to, message),
+        }
+    }
+
+    fn take_frames(&mut self, from: PeerId, to: PeerId, message: Bytes) {
+        let Some(found) = self.links.get_mut(&pair(from, to)) else { return };
         let Ok(frames) = found.bundles[usize::from(to > from)].receive(message) else {
             return self.cut(from, to);
         };

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use espalier_media::{parts_name, whole_name};
-use espalier_orchestrator_core::CellEvent;
+use espalier_orchestrator_core::{CellEvent, LinkReport};
 use espalier_peer_core::{
     Command, EngineConfig, Event, FetchId, LinkSide, PeerId, Publication, TrackName, Welcome,
 };
@@ -21,7 +21,10 @@ use crate::links::LinkInUse;
 use crate::lossy::Lossy;
 use crate::node::Node;
 use crate::origin::Origin;
+use crate::page::{Gateway, NativeSignals, Page};
+use crate::processor::Processor;
 use crate::queue::EventQueue;
+use crate::signer::Feed;
 use crate::ways::Ways;
 
 /// One millisecond.
@@ -77,6 +80,14 @@ pub struct Network {
     pub(crate) devices: BTreeMap<PeerId, Device>,
     /// A drawn CDN and its signer, which take the place of the origin.
     pub(crate) broadcast: Option<Box<Broadcast>>,
+    pub(crate) feeds: BTreeMap<PeerId, Feed>,
+    /// What all peers have reported about their links.
+    pub(crate) link_reports: Vec<(Duration, LinkReport)>,
+    /// The open pages, their CPUs, and the node that they call.
+    pub(crate) pages: BTreeMap<PeerId, Page>,
+    pub(crate) processors: Vec<Processor>,
+    pub(crate) gateway: Gateway,
+    pub(crate) native_signals: NativeSignals,
 }
 
 impl Network {
@@ -106,6 +117,12 @@ impl Network {
             at_node: Vec::new(),
             devices: BTreeMap::new(),
             broadcast: None,
+            feeds: BTreeMap::new(),
+            link_reports: Vec::new(),
+            pages: BTreeMap::new(),
+            processors: Vec::new(),
+            gateway: Gateway::default(),
+            native_signals: NativeSignals::default(),
         };
         network.at(Duration::ZERO, Action::new(Self::publish));
         network
@@ -194,27 +211,12 @@ impl Network {
                 self.end_download(from, id, DownloadEnd::Cancelled);
             }
             Command::MoveFeed(places) => {
-                (node.places, node.feed_wanted, node.feed_open) = (places, false, false);
-                self.execute(from, Command::OpenFeed);
+                self.close_feed(from).places = places;
+                self.want_feed(from);
             }
             Command::Restore(_) => unreachable!("invariant: no simulated peer has a disk"),
-            Command::OpenFeed if node.feed_wanted => {}
-            Command::OpenFeed => {
-                node.feed_wanted = true;
-                node.feed_serial += 1;
-                let serial = node.feed_serial;
-                let open = Action::new(move |network| network.open_feed(from, serial));
-                match &mut self.lines {
-                    Some(lines) => lines.send_to_node(from, true, open, now),
-                    None => self.at(now + 10 * MS, open),
-                }
-            }
-            Command::CloseFeed => {
-                node.places.clear();
-                node.feed_wanted = false;
-                node.feed_open = false;
-                node.feed_serial += 1;
-            }
+            Command::OpenFeed => self.want_feed(from),
+            Command::CloseFeed => self.close_feed(from).places.clear(),
             Command::Publish(publication) => self.publish_to_player(from, publication),
             Command::Acknowledge { generation } => {
                 node.acknowledged = generation;
@@ -222,6 +224,7 @@ impl Network {
             }
             Command::ReportLink { report, detail: _ } => {
                 node.link_reports.push((now, report.neighbour, report.state));
+                self.link_reports.push((now, report));
                 self.peer_messages.push((from, CellEvent::Link(report)));
             }
             Command::ReportSource(report) => {
@@ -229,18 +232,23 @@ impl Network {
                 self.peer_messages.push((from, CellEvent::Source(report)));
             }
             Command::ReportTracksWanted { tracks } => {
-                let tracks = tracks.into_iter().map(|name| self.planned_name(from, name)).collect();
+                let tracks = self.planned_names(from, tracks);
                 self.node_mut(from).wanted = Some(Vec::clone(&tracks));
                 self.peer_messages.push((from, CellEvent::WantTracks { peer: from, tracks }));
             }
         }
     }
 
+    pub(crate) fn planned_names(&self, peer: PeerId, tracks: Vec<TrackName>) -> Vec<TrackName> {
+        tracks.into_iter().map(|name| self.planned_name(peer, name)).collect()
+    }
+
     /// Returns the name by which the planner knows a track. It has only the parts of a stream in parts.
     fn planned_name(&self, peer: PeerId, name: TrackName) -> TrackName {
         let drawn = self.broadcast.as_ref().map(|broadcast| broadcast.has_parts());
         let is_whole = name != TrackName::none() && whole_name(name.as_str()).is_none();
-        if !(is_whole && self.has_proxy(peer) && drawn.unwrap_or(self.origin.has_parts())) {
+        let has_player = self.has_proxy(peer) || self.is_page(peer);
+        if !(is_whole && has_player && drawn.unwrap_or(self.origin.has_parts())) {
             return name;
         }
         parts_name(name.as_str()).parse().unwrap_or(name)
@@ -304,16 +312,23 @@ impl Network {
     /// Kills a peer like `kill -9`: it sends nothing more, and no other peer is notified.
     pub fn kill(&mut self, id: PeerId) {
         self.node_mut(id).alive = false;
+        self.feeds.remove(&id);
         self.pending.retain(|(a, b), _| *a != id && *b != id);
     }
 
     /// Suspends a peer's process, as on a computer that sleeps.
     pub fn freeze(&mut self, id: PeerId) {
+        if self.is_page(id) {
+            return self.suspend_page(id, true);
+        }
         self.node_mut(id).frozen = true;
     }
 
     /// Resumes a suspended peer, which then processes everything that arrived in the meantime.
     pub fn thaw(&mut self, id: PeerId) {
+        if self.is_page(id) {
+            return self.suspend_page(id, false);
+        }
         let node = self.node_mut(id);
         node.frozen = false;
         for action in core::mem::take(&mut node.held_back) {

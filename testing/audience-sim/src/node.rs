@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use espalier_peer_core::{
     Backlog, EngineConfig, FetchRequest, Generation, LinkState, PeerId, RelayEngine, SourceReport,
-    TrackAssignment, TrackName,
+    TrackName,
 };
 
 use crate::action::Action;
@@ -39,19 +39,13 @@ pub struct Node {
     pub link_reports: Vec<(Duration, PeerId, LinkState)>,
     /// The generation of the newest assignment that the peer has acknowledged.
     pub acknowledged: Generation,
-    /// The tracks of the planner's last assignment, and those that the peer has last asked for.
-    pub(crate) assigned: Vec<TrackAssignment>,
+    /// The tracks that the peer has last asked for.
     pub(crate) wanted: Option<Vec<TrackName>>,
     pub(crate) upload_bps: u64,
     /// When the uplink will have sent all of the peer's messages.
     pub(crate) uplink_free: Duration,
     pub(crate) held_back: VecDeque<Action>,
     pub(crate) wake: Option<Duration>,
-    pub(crate) feed_wanted: bool,
-    /// Where its feed is, unless that is live.
-    pub(crate) places: Vec<espalier_media::Place>,
-    pub(crate) feed_serial: u64,
-    pub(crate) feed_open: bool,
     pub(crate) data_frames: u64,
     pub(crate) backlog: Backlog,
 }
@@ -71,16 +65,11 @@ impl Node {
             reports: Vec::new(),
             link_reports: Vec::new(),
             acknowledged: Generation::default(),
-            assigned: Vec::new(),
             wanted: None,
             upload_bps,
             uplink_free: Duration::ZERO,
             held_back: VecDeque::new(),
             wake: None,
-            feed_wanted: false,
-            places: Vec::new(),
-            feed_serial: 0,
-            feed_open: false,
             data_frames: 0,
             backlog: Backlog::default(),
         }

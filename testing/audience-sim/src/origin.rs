@@ -11,6 +11,7 @@ use espalier_media::{
 };
 use espalier_peer_core::FeedEvent;
 
+use crate::page::Fragment;
 use crate::payload::payload;
 
 /// The usual duration of a segment.
@@ -179,11 +180,16 @@ impl Origin {
         self.parts > 1
     }
 
+    /// Returns the bitrate of a track whose segments or parts have so many bytes.
+    fn bandwidth_bps(&self, bytes: usize) -> u64 {
+        bytes as u64 * self.parts * 8 / self.target.as_secs()
+    }
+
     /// Returns the master playlist or a media playlist.
     pub(crate) fn playlist(&self, url: &str) -> Option<String> {
         let name = url.strip_circumfix("http://cdn/", ".m3u8")?;
         let variant = |(name, bytes): &(String, usize)| {
-            let bps = *bytes as u64 * self.parts * 8 / self.target.as_secs();
+            let bps = self.bandwidth_bps(*bytes);
             format!("#EXT-X-STREAM-INF:BANDWIDTH={bps}\nhttp://cdn/{name}.m3u8\n")
         };
         if url == MASTER_URL {
@@ -239,6 +245,19 @@ impl Origin {
         }
         let part = u32::try_from(number % self.parts).expect("small");
         ObjectKey::part(track.parts(), 0, number / self.parts, part)
+    }
+
+    /// Describes the segment or part with this number to a page.
+    pub(crate) fn fragment(&self, track: u32, number: u64) -> Fragment {
+        let duration = self.interval().as_secs_f64();
+        Fragment {
+            level: track as usize,
+            sequence: number / self.parts,
+            start: duration * number as f64,
+            duration,
+            discontinuity: 0,
+            is_part: self.has_parts(),
+        }
     }
 
     /// Returns the objects of all tracks that are published with this number.
@@ -316,11 +335,11 @@ impl Origin {
     }
 
     fn headers(&self) -> Vec<Bytes> {
-        let track = |(index, name): (u32, String)| Track {
+        let track = |(index, (name, bytes)): (u32, (String, usize))| Track {
             index: TrackIndex(index),
             uri: format!("http://cdn/{name}.m3u8"),
             name,
-            bandwidth_bps: 1_500_000,
+            bandwidth_bps: self.bandwidth_bps(bytes),
             kind: TrackKind::Variant,
             group: String::new(),
             plays_with: Vec::new(),
@@ -329,7 +348,7 @@ impl Origin {
         };
         let master = Statement::Master(MasterHeader {
             revision: 1,
-            tracks: (0..).zip(self.media.iter().map(|(name, _)| name.clone())).map(track).collect(),
+            tracks: (0..).zip(self.media.clone()).map(track).collect(),
             playlist: String::new(),
         });
         let header = |track: TrackIndex| {

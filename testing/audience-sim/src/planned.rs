@@ -31,6 +31,8 @@ pub struct Planned {
     entries: u64,
     /// The maximum upload rate that each peer reported, in bit/s.
     claims: BTreeMap<PeerId, u64>,
+    /// The tracks of each peer's last assignment.
+    pub(crate) assigned: BTreeMap<PeerId, Vec<plan::TrackAssignment>>,
     tick: Option<Duration>,
     events: u64,
     check_every: u64,
@@ -55,6 +57,7 @@ impl Planned {
             terms: Terms::default(),
             entries: 0,
             claims: BTreeMap::new(),
+            assigned: BTreeMap::new(),
             tick: None,
             events: 0,
             check_every,
@@ -83,10 +86,11 @@ impl Planned {
                 }
                 CellCommand::Assign { peer, assignment } => {
                     let upload_bps = self.claims.get(&peer).copied().unwrap_or(0);
-                    if let Some(node) = self.network.nodes.get_mut(&peer) {
-                        node.assigned.clone_from(&assignment.tracks);
+                    self.assigned.insert(peer, assignment.tracks.clone());
+                    match self.network.is_page(peer) {
+                        true => self.network.assign_to_page(peer, &assignment),
+                        false => self.tell(peer, Event::Assignment { assignment, upload_bps }),
                     }
-                    self.tell(peer, Event::Assignment { assignment, upload_bps });
                 }
                 // Commits never fail in this simulation.
                 CellCommand::Raise(_) | CellCommand::Rebuild => {}
@@ -140,17 +144,30 @@ impl Planned {
             }
             for event in core::mem::take(&mut self.network.at_node) {
                 if let CellEvent::SessionOpened(opened) = &event {
-                    self.tell(opened.peer, self.network.welcome());
-                    // The shell has asked for the feed together with the session.
-                    let peer = opened.peer;
-                    if opened.generation.is_none() {
-                        self.network.node_mut(peer).feed_wanted = true;
-                        let open = Action::new(move |network| network.open_feed(peer, 0));
-                        self.network.at(self.network.now, open);
-                    }
+                    self.welcome(opened);
+                } else if let CellEvent::Left { peer } = &event {
+                    self.assigned.remove(peer);
                 }
                 self.event(event);
             }
+            for (peer, request, said) in core::mem::take(&mut self.network.gateway.check_ins) {
+                let verdict = self.check_in(said);
+                self.network.answer_lookup(peer, request, Some(verdict));
+            }
+        }
+    }
+
+    fn welcome(&mut self, opened: &plan::SessionOpened) {
+        let peer = opened.peer;
+        if self.network.is_page(peer) {
+            return self.network.welcome_page(peer);
+        }
+        self.tell(peer, self.network.welcome());
+        // The shell has asked for the feed together with the session.
+        if opened.generation.is_none() && self.network.node(peer).alive {
+            self.network.feeds.entry(peer).or_default().is_wanted = true;
+            let open = Action::new(move |network| network.open_feed(peer, 0));
+            self.network.at(self.network.now, open);
         }
     }
 

@@ -7,6 +7,9 @@ use espalier_peer_core::PeerId;
 
 use crate::network::Network;
 
+/// The node pings after ten seconds of silence, and waits ten more for the answer.
+pub(crate) const SESSION_TIMEOUT: Duration = Duration::from_secs(20);
+
 impl Network {
     /// Returns a peer's periodic report.
     pub(crate) fn report_of(&self, peer: PeerId) -> PeerReport {

@@ -1,13 +1,11 @@
-//! A viewer's check-ins with the origin's engine, and its answer when it is asked to share.
+//! A native peer's check-ins with the origin's engine, and its answer when it is asked to share.
 
 use std::time::Duration;
 
 use espalier_orchestrator_core::origin::{CheckIn, Verdict};
 
-use super::people::Visit;
-use super::scenes::Scene;
+use super::people::Consent;
 use crate::planned::Planned;
-use crate::rng::SimRng;
 
 #[derive(Debug)]
 pub(super) struct Attendance {
@@ -21,15 +19,12 @@ pub(super) struct Attendance {
 }
 
 impl Attendance {
-    /// Where pages ask only when needed, half of the viewers have answered at an earlier show.
-    pub(super) fn new(said: CheckIn, visit: &Visit, scene: &Scene, mut rng: SimRng) -> Self {
-        let has_answered = !scene.shares_when_needed || rng.chance(500);
-        let has_agreed = has_answered && !visit.refuses;
+    pub(super) fn new(said: CheckIn, consent: Consent) -> Self {
         Self {
             verdict: Verdict::default(),
-            said: CheckIn { has_agreed, bytes_from_cdn: Some(0), ..said },
+            said: CheckIn { has_agreed: consent.is_given, bytes_from_cdn: Some(0), ..said },
             due: Duration::ZERO,
-            agrees_after: (!has_answered && !visit.refuses).then(|| rng.millis(1_000, 5_000)),
+            agrees_after: consent.after_question,
             agrees_at: None,
         }
     }

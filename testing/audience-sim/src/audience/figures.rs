@@ -48,6 +48,12 @@ pub struct Figures {
     pub(super) steady: Duration,
     /// The number of viewers who have joined the trees.
     pub joined: u64,
+    /// The number of WebRTC connections that each page has begun.
+    pub(super) links_begun: Vec<u64>,
+    /// The time for which the pages' CPUs have worked.
+    pub(super) cpu_time: Duration,
+    /// The length of the runs.
+    pub(super) length: Duration,
     /// The origin's highest load in ten seconds, in percent of its budget.
     pub peak_load_percent: u64,
     pub(super) cdn_bytes: u64,
@@ -161,6 +167,18 @@ impl Figures {
         8e-6 * self.played_bytes as f64 / self.played.as_secs_f64()
     }
 
+    /// Returns the mean number of WebRTC connections that a page has begun.
+    #[must_use]
+    pub fn links_per_visit(&self) -> f64 {
+        self.links_begun.iter().sum::<u64>() as f64 / self.links_begun.len() as f64
+    }
+
+    /// Returns how many cores of the pages' CPUs were busy on average.
+    #[must_use]
+    pub fn cores_busy(&self) -> f64 {
+        self.cpu_time.div_duration_f64(self.length)
+    }
+
     /// Returns the 95th percentile of the time that pings from the first home waited.
     #[must_use]
     pub fn ping(&self) -> Duration {
@@ -198,6 +216,9 @@ impl std::iter::Sum for Figures {
             sum.steady_waited += run.steady_waited;
             sum.steady += run.steady;
             sum.joined += run.joined;
+            sum.links_begun.extend(run.links_begun);
+            sum.cpu_time += run.cpu_time;
+            sum.length += run.length;
             sum.peak_load_percent = sum.peak_load_percent.max(run.peak_load_percent);
             sum.add_reasons(run.cdn_bytes_by_reason);
             sum.cdn_bytes += run.cdn_bytes;

@@ -9,11 +9,14 @@
 mod attendance;
 mod faulty;
 mod figures;
+mod hardware;
+mod native;
 mod people;
 mod recorded;
 mod run;
 mod scenes;
 mod screen;
+mod tab;
 mod viewer;
 
 pub use faulty::Fault;

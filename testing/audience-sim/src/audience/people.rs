@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use espalier_orchestrator_core::NatClass;
+use espalier_orchestrator_core::{Locality, NatClass};
 use espalier_peer_core::PeerId;
 
 use super::faulty::Fault;
@@ -24,7 +24,7 @@ pub(crate) struct Visit {
     pub(super) end: Duration,
     pub(super) vanishes: bool,
     pub(crate) line: LineSpec,
-    pub(super) office: Option<u64>,
+    pub(crate) office: Option<u64>,
     pub(super) refuses: bool,
     pub(super) nat: NatClass,
     pub(super) has_ipv6: bool,
@@ -34,6 +34,14 @@ pub(crate) struct Visit {
     pub(super) has_radio: bool,
     /// The number of a faulty guest's network, and its fault.
     pub(super) faulty: Option<(u64, Fault)>,
+}
+
+/// Whether a viewer agrees to share.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Consent {
+    pub(super) is_given: bool,
+    /// Otherwise, how long after the question it agrees, if at all.
+    pub(super) after_question: Option<Duration>,
 }
 
 /// Draws all visits.
@@ -48,8 +56,14 @@ pub(super) fn draw_visits(scene: &Scene, seed: &SimRng) -> BTreeMap<PeerId, Visi
                 let stay = Duration::from_secs(scene.stay).mul_f64((1.54 * rng.normal()).exp());
                 (visit.end, visit.vanishes) = (end.min(visit.start + stay), rng.chance(333));
             }
+            let is_short = scene.has(Ingredient::ShortVisits);
+            if is_short {
+                let stay = Duration::from_secs(scene.stay);
+                let drawn = visit.start + stay.mul_f64(0.5 + rng.fraction());
+                visit.end = if drawn + stay / 4 > end { end } else { drawn };
+            }
             visits.push(visit);
-            visit.start = visit.end + rng.millis(0, 4_000);
+            visit.start = visit.end + if is_short { MS } else { rng.millis(0, 4_000) };
         }
     }
     for (office, viewers) in (0..).zip(scene.offices) {
@@ -86,25 +100,28 @@ fn homes(scene: &Scene, seed: &SimRng) -> Vec<Visit> {
     let [nat, telephone, radio, start, line] = [(); 5].map(|()| spread(scene.homes, &mut rng));
     let consent = spread(scene.homes, &mut seed.stream("consent", 0));
     let ipv6 = spread(scene.homes, &mut seed.stream("ipv6", 0));
-    let phones = if scene.has(Ingredient::Pages) { 0.65 } else { 0.4 };
+    let phones = if scene.has(Ingredient::WebDevices) { 0.65 } else { 0.4 };
     let home = |n: usize| {
         let (up, down) = scene.lines[n % scene.lines.len()];
         let (up_bps, down_bps) = if scene.has(Ingredient::Unequal) {
             let up = whole(home_uplink(line[n]) * bps(1) as f64);
             (up, (up * 5).clamp(bps(25), bps(1_000)))
         } else {
-            (bps(up), bps(down))
+            (whole(up * bps(1) as f64), whole(down * bps(1) as f64))
         };
         let delay = rng.millis(scene.round_trip_ms.0, scene.round_trip_ms.1) / 4;
         let is_first = start.iter().all(|other| start[n] <= *other);
         Visit {
-            start: Duration::from_secs(scene.arrival).mul_f64(start[n]),
+            start: match scene.apart {
+                Some(apart) => Duration::from_secs(apart * n as u64),
+                None => Duration::from_secs(scene.arrival).mul_f64(start[n]),
+            },
             end: Duration::from_secs(scene.seconds),
             vanishes: false,
             line: LineSpec { up_bps, down_bps, delay, loss_ppm: scene.loss_ppm / 2 },
             office: None,
             refuses: consent[n] < 1.0 - scene.consent as f64 / 100.0
-                || scene.has(Ingredient::Pages) && telephone[n] >= 0.96,
+                || scene.has(Ingredient::WebDevices) && telephone[n] >= 0.96,
             nat: match nat[n] {
                 ..0.04 if scene.has(Ingredient::Nats) => NatClass::NoUdp,
                 ..0.18 if scene.has(Ingredient::Nats) => NatClass::Symmetric,
@@ -133,7 +150,7 @@ fn homes(scene: &Scene, seed: &SimRng) -> Vec<Visit> {
 fn faulty_guests(scene: &Scene, seed: &SimRng) -> Vec<Visit> {
     let ((count, fault), mut visits) = (scene.faulty, Vec::new());
     let homes = homes(
-        &Scene { homes: count, lines: &[(100, 100)], with: &[], ..*scene },
+        &Scene { homes: count, lines: &[(100.0, 100.0)], with: &[], ..*scene },
         &seed.stream("faulty", 0),
     );
     for ((network, home), (_, in_turn)) in (0..).zip(homes).zip(Fault::ALL.into_iter().cycle()) {
@@ -199,6 +216,28 @@ pub(super) fn most_fed(viewers: &[&Visit], stream_bps: u64) -> f64 {
 }
 
 impl Visit {
+    /// Where pages ask only when needed, half of the viewers have answered at an earlier show.
+    pub(super) fn consent(&self, scene: &Scene, mut rng: SimRng) -> Consent {
+        let has_answered = !scene.shares_when_needed || rng.chance(500);
+        Consent {
+            is_given: has_answered && !self.refuses,
+            after_question: (!has_answered && !self.refuses).then(|| rng.millis(1_000, 5_000)),
+        }
+    }
+
+    pub(super) fn locality(&self, id: PeerId) -> Locality {
+        let lan = self.office.map_or(id.0, |office| u64::MAX - office);
+        let lan = self.faulty.map_or(lan, |(network, _)| u64::MAX / 2 - network);
+        let lan = if self.has_ipv6 { Locality::ipv6_lan(lan << 24) } else { lan };
+        Locality { lan, ..Locality::default() }
+    }
+
+    /// Returns whether a phone can spare its upload from this moment on, if that changes.
+    pub(super) fn changes_sparing(&self, id: PeerId, age_ms: u128) -> Option<bool> {
+        let phase_ms = (age_ms + u128::from(id.0) * 37_000) % 180_000;
+        (self.can_spare && age_ms > 4_000 && matches!(phase_ms, 0 | 15_000)).then_some(phase_ms > 0)
+    }
+
     /// Returns the one-way latency to another viewer; `None` if the two cannot open a link.
     pub(crate) fn latency_to(&self, other: &Self) -> Option<Duration> {
         let both = [self, other];

@@ -9,9 +9,10 @@ use espalier_orchestrator_core::origin::{OriginEngine, Terms};
 use espalier_orchestrator_core::{CellEvent, Policy, PolicyDraft, TrackIndex, TrackInfo};
 
 use super::figures::Figures;
-use super::people::{draw_visits, most_fed};
+use super::hardware::{COMPUTER, FRAME, Machine, PHONE};
+use super::people::{Visit, draw_visits, most_fed};
 use super::scenes::{Ingredient, Scene, bps};
-use super::viewer::Viewer;
+use super::viewer::{Arrival, Viewer};
 use super::whole;
 use crate::action::Action;
 use crate::cdn::CdnFault;
@@ -20,6 +21,7 @@ use crate::lines::Lines;
 use crate::network::{MS, Network};
 use crate::origin::Origin;
 use crate::planned::{Planned, STEP};
+use crate::processor::{Hardware, ProcessorId};
 use crate::rng::SimRng;
 
 /// When a scene begins. The playlist has enough segments by then.
@@ -35,7 +37,7 @@ pub enum Delivery {
     Cdn,
     /// The same with a CDN whose capacity has no limit.
     UnlimitedCdn,
-    /// Each player reads from a proxy engine and its relay engine.
+    /// Each player reads through its page or its native peer.
     Espalier,
 }
 
@@ -46,6 +48,8 @@ struct Run {
     world: Planned,
     viewers: Vec<Viewer>,
     offices: BTreeMap<u64, LineId>,
+    /// The CPU that all pages share, if the scene has one.
+    shared: Option<ProcessorId>,
     rates: SegmentRates,
     /// The first home's own upload, and the bytes of its first three seconds.
     upload: Option<(FlowId, u64)>,
@@ -64,11 +68,15 @@ impl Scene {
         if delivery == Delivery::UnlimitedCdn {
             return self.with_origin(100_000).run(seed, Delivery::Cdn);
         }
+        let mut world = self.world(seed);
+        let hardware =
+            self.machine.map(|Machine { cores, .. }| Hardware { cores, speed: self.speed });
         let mut run = Run {
             scene: *self,
             seed,
             delivery,
-            world: self.world(seed),
+            shared: hardware.map(|hardware| world.network.add_processor(hardware)),
+            world,
             viewers: Vec::new(),
             offices: BTreeMap::new(),
             rates: SegmentRates::default(),
@@ -100,6 +108,8 @@ impl Scene {
             stalled_by_run: vec![run.figures.stalled],
             steady: Duration::from_secs(self.seconds - self.steady),
             steady_waited: run.figures.waited - waited,
+            cpu_time: run.world.network.processors.iter().map(|processor| processor.busy).sum(),
+            length: Duration::from_secs(self.seconds),
             cdn_bytes: after.1,
             steady_played_bytes: after.0 - before.0,
             steady_cdn_bytes: after.1 - before.1,
@@ -131,6 +141,7 @@ impl Scene {
         let furthest = self.behind.iter().max().copied().unwrap_or(0);
         network.origin.listed = furthest.checked_add(LISTED);
         network.ways.visits = draw_visits(self, &seed);
+        network.gateway.has_guests = self.are_guests;
         let server = LineSpec {
             up_bps: bps(self.origin_uplink) * if self.is_uplink_wider { 100 } else { 1 },
             down_bps: bps(10_000),
@@ -207,6 +218,7 @@ impl Run {
                 self.measure_origin();
             }
             self.admit(time);
+            self.load_machine(time);
             self.measure_rate(time);
             self.measure_home(time);
             self.viewers.retain_mut(|viewer| {
@@ -242,14 +254,23 @@ impl Run {
                 None => new(),
             };
             let rng = SimRng::new(self.seed).stream("line", id.0);
-            self.viewers.push(Viewer::arrive(
-                id,
-                line,
-                self.delivery,
-                rng,
-                &self.scene,
-                &mut self.world,
-            ));
+            let has_page = self.scene.has_page(id) && visit.faulty.is_none();
+            let processor = has_page.then(|| self.processor_of(&visit));
+            let arrival = Arrival { id, line, processor, delivery: self.delivery, rng };
+            self.viewers.push(Viewer::arrive(arrival, &self.scene, &mut self.world.network));
+        }
+    }
+
+    fn processor_of(&mut self, visit: &Visit) -> ProcessorId {
+        let own = if visit.is_telephone { PHONE } else { COMPUTER };
+        let own = Hardware { speed: own.speed * self.scene.speed, ..own };
+        self.shared.unwrap_or_else(|| self.world.network.add_processor(own))
+    }
+
+    fn load_machine(&mut self, time: Duration) {
+        let is_due = time.as_millis().is_multiple_of(FRAME.as_millis());
+        if let Some((machine, processor)) = self.scene.machine.zip(self.shared).filter(|_| is_due) {
+            machine.load(processor, &mut self.world.network);
         }
     }
 

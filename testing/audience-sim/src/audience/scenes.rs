@@ -1,7 +1,11 @@
 //! The scenes: who watches which stream on which lines.
 
+use espalier_peer_core::PeerId;
+
 use super::faulty::Fault;
+use super::hardware::Machine;
 use crate::internet::Transport;
+use crate::page::FrontEnd;
 
 /// Something that real audiences have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,9 +44,12 @@ pub(super) enum Ingredient {
     Hiccups,
     /// After 10 s without video, half of the viewers give up and the others reload.
     Impatience,
-    /// Viewers join after their first frame, as pages do. As on the web, 65 % of them have phones, and 4 %
-    /// have browsers that cannot take part.
-    Pages,
+    /// As on the web, 65 % of the viewers have phones, and 4 % have browsers that cannot take part.
+    WebDevices,
+    /// Each home has one visit after the other, which last half to one and a half times the usual stay.
+    ShortVisits,
+    /// Pages have a cookie for the stream's host.
+    Cookie,
     /// The policy has `allow_on_wifi`. Half of the viewers have Android, the only phones that tell pages their
     /// state, and 60 % of those on Wi-Fi have enough battery. They hide the page for 15 s every three minutes.
     PhonesOnWifi,
@@ -68,7 +75,7 @@ pub struct Scene {
     pub(super) steady: u64,
     pub(super) homes: usize,
     /// The uplinks and downlinks that the homes get in turn.
-    pub(super) lines: &'static [(u64, u64)],
+    pub(super) lines: &'static [(f64, f64)],
     /// The median length of a visit, if viewers come and go.
     pub(super) stay: u64,
     /// The viewers of each office. They come after those at home.
@@ -77,6 +84,8 @@ pub struct Scene {
     pub(super) office_line: u64,
     /// The time within which each of these groups arrives.
     pub(super) arrival: u64,
+    /// The time between the homes' arrivals, if they come in turn.
+    pub(super) apart: Option<u64>,
     /// The shortest and the longest round trip between homes, in milliseconds.
     pub(super) round_trip_ms: (u64, u64),
     /// How many of a million packets between homes are lost.
@@ -97,6 +106,13 @@ pub struct Scene {
     pub(super) are_guests: bool,
     /// The number of faulty guests, and their fault; `None`: each fault in turn.
     pub(super) faulty: (usize, Option<Fault>),
+    /// The percentage of viewers who have pages. The others have native peers.
+    pub(super) pages: u64,
+    pub(super) front_end: FrontEnd,
+    /// The computer that all pages share; `None` if each has its own device.
+    pub(super) machine: Option<Machine>,
+    /// A factor on the speed of each CPU.
+    pub(super) speed: f64,
 }
 
 impl Scene {
@@ -149,6 +165,35 @@ impl Scene {
         Self { are_guests: true, faulty: (faulty, fault), ..self }
     }
 
+    /// Returns the same scene with this percentage of pages. The other viewers have native peers.
+    #[must_use]
+    pub fn with_pages(self, pages: u64) -> Self {
+        Self { pages, ..self }
+    }
+
+    /// Returns the same scene with pages that use Espalier in another way.
+    #[must_use]
+    pub fn with_front_end(self, front_end: FrontEnd) -> Self {
+        Self { front_end, ..self }
+    }
+
+    /// Returns the same scene with CPUs that are so many times as fast.
+    #[must_use]
+    pub fn with_speed(self, speed: f64) -> Self {
+        Self { speed, ..self }
+    }
+
+    /// Returns the same scene with another number of cores, if its pages share a computer.
+    #[must_use]
+    pub fn with_cores(self, cores: u32) -> Self {
+        Self { machine: self.machine.map(|machine| Machine { cores, ..machine }), ..self }
+    }
+
+    /// Spreads the pages evenly among the viewers.
+    pub(super) fn has_page(&self, viewer: PeerId) -> bool {
+        viewer.0 * self.pages % 100 < self.pages
+    }
+
     /// Whether a run takes minutes instead of seconds.
     #[must_use]
     pub fn is_large(&self) -> bool {
@@ -191,12 +236,13 @@ const COMPANY: [usize; 50] = [
 #[must_use]
 #[rustfmt::skip]
 pub fn scenes() -> Vec<Scene> {
-    use Ingredient::{BusyPage, BusyProcessor, Churn, Hiccups, Impatience, Ipv6, Jitter, Ladder, MappedPorts, Pages, PhonesOnWifi, MassDeparture, Nats, NoRanges, OpenNats, OwnUpload, Parts, Radio, Unequal, VariableRate};
+    use Ingredient::{BusyPage, BusyProcessor, Churn, Cookie, ShortVisits, Hiccups, Impatience, Ipv6, Jitter, Ladder, MappedPorts, WebDevices, PhonesOnWifi, MassDeparture, Nats, NoRanges, OpenNats, OwnUpload, Parts, Radio, Unequal, VariableRate};
     let hd = Scene {
-        name: "hd", seconds: 90, stream_kbit: 6_000, segment: 2, behind: &[3], recorded: 0, steady: 30, homes: 4, lines: &[(10, 50)], stay: 90, offices: &[], arrival: 12,
+        name: "hd", seconds: 90, stream_kbit: 6_000, segment: 2, behind: &[3], recorded: 0, steady: 30, homes: 4, lines: &[(10.0, 50.0)], stay: 90, offices: &[], arrival: 12,
         round_trip_ms: (20, 20), loss_ppm: 0, origin_uplink: 10_000, is_capacity_set: true, is_uplink_wider: false, shares_when_needed: false, consent: 100, office_line: 18, tcp: None, with: &[], are_guests: false, faulty: (0, None),
+        apart: None, pages: 0, front_end: FrontEnd::Adapter, machine: None, speed: 1.0,
     };
-    let many = Scene { seconds: 150, steady: 60, homes: 30, lines: &[(20, 100)], arrival: 30, round_trip_ms: (20, 80), ..hd };
+    let many = Scene { seconds: 150, steady: 60, homes: 30, lines: &[(20.0, 100.0)], arrival: 30, round_trip_ms: (20, 80), ..hd };
     let office = Scene { name: "office", seconds: 70, steady: 40, homes: 4, offices: &[20], arrival: 10, ..many };
     let thousand = Scene {
         name: "thousand", seconds: 300, steady: 120, homes: 1_000, stay: 600, arrival: 60, origin_uplink: 100_000,
@@ -206,8 +252,8 @@ pub fn scenes() -> Vec<Scene> {
     let one_server = Scene { name: "one-server", stream_kbit: 4_500, origin_uplink: 1_000, ..thousand };
     let small_server = Scene { name: "small-server", seconds: 120, steady: 80, homes: 40, origin_uplink: 36, ..one_server };
     let world = Scene {
-        name: "world", seconds: 180, stream_kbit: 4_500, are_guests: true,
-        with: &[Pages, Nats, OpenNats, Unequal, Churn, Radio, Jitter, VariableRate], ..thousand
+        name: "world", seconds: 180, stream_kbit: 4_500, are_guests: true, pages: 100,
+        with: &[WebDevices, Nats, OpenNats, Unequal, Churn, Radio, Jitter, VariableRate], ..thousand
     };
     let budget = Scene {
         name: "budget", seconds: 150, steady: 80, homes: 60, origin_uplink: 100, shares_when_needed: true,
@@ -216,24 +262,41 @@ pub fn scenes() -> Vec<Scene> {
     let replay = Scene {
         name: "replay", seconds: 660, steady: 0, homes: 500, arrival: 600, stream_kbit: 4_500, behind: &[u64::MAX], recorded: 3_600, ..thousand
     };
+    let browsers = Scene {
+        name: "browsers-hd", seconds: 58, steady: 28, apart: Some(3), round_trip_ms: (1, 1), tcp: Some(Transport::Cubic), pages: 100,
+        with: &[Cookie], machine: Some(Machine { cores: 2, playing: 0.14, others: 0.4 }), ..hd
+    };
+    let browsers_wifi = Scene {
+        name: "browsers-wifi", round_trip_ms: (20, 20), with: &[Cookie, Jitter],
+        machine: Some(Machine { cores: 2, playing: 0.14, others: 0.55 }), ..browsers
+    };
     vec![
-        Scene { name: "alone-9", seconds: 24, steady: 12, homes: 1, lines: &[(9, 9)], arrival: 2, ..hd },
-        Scene { name: "alone-12", seconds: 24, steady: 12, homes: 1, lines: &[(12, 12)], arrival: 2, ..hd },
+        browsers,
+        browsers_wifi,
+        Scene { name: "browsers-hd-light", stream_kbit: 1_500, ..browsers },
+        Scene { name: "browsers-wifi-light", stream_kbit: 1_500, ..browsers_wifi },
+        Scene {
+            name: "visits", seconds: 120, steady: 0, stream_kbit: 800, homes: 8, stay: 60, apart: Some(2), with: &[ShortVisits, Cookie],
+            lines: &[(4.0, 30.0), (0.25, 30.0), (1.0, 30.0), (10.0, 30.0), (0.5, 30.0), (2.0, 30.0), (0.25, 30.0), (1.5, 30.0)],
+            machine: Some(Machine { cores: 2, playing: 0.033, others: 0.3 }), ..browsers
+        },
+        Scene { name: "alone-9", seconds: 24, steady: 12, homes: 1, lines: &[(9.0, 9.0)], arrival: 2, ..hd },
+        Scene { name: "alone-12", seconds: 24, steady: 12, homes: 1, lines: &[(12.0, 12.0)], arrival: 2, ..hd },
         hd,
-        Scene { name: "hd-slow", lines: &[(5, 25)], ..hd },
+        Scene { name: "hd-slow", lines: &[(5.0, 25.0)], ..hd },
         Scene { name: "hd-parts", with: &[Parts], ..hd },
         Scene { name: "hd-parts-lossy", round_trip_ms: (40, 40), loss_ppm: 10_000, tcp: Some(Transport::Bbr), with: &[Parts], ..hd },
         Scene { name: "hd-far-lossy", seconds: 150, round_trip_ms: (80, 80), loss_ppm: 10_000, tcp: Some(Transport::Bbr), ..hd },
         Scene { name: "no-ranges", with: &[NoRanges], ..hd },
         Scene { name: "no-ranges-parts", stream_kbit: 4_500, with: &[NoRanges, Parts], ..hd },
-        Scene { name: "low-latency-home", homes: 8, lines: &[(20, 80)], with: &[Parts], ..hd },
+        Scene { name: "low-latency-home", homes: 8, lines: &[(20.0, 80.0)], with: &[Parts], ..hd },
         Scene { name: "wired", seconds: 65, steady: 25, homes: 3, arrival: 9, ..hd },
         Scene { name: "wifi", seconds: 65, steady: 25, homes: 3, arrival: 9, with: &[Jitter], ..hd },
         Scene { name: "busy-page", with: &[BusyPage], ..hd },
         Scene { name: "busy-processor", with: &[BusyProcessor], ..hd },
-        Scene { name: "tight", lines: &[(10, 50), (1, 9)], ..hd },
-        Scene { name: "one-weak", lines: &[(1, 50), (10, 50), (10, 50), (10, 50)], ..hd },
-        Scene { name: "country", homes: 8, lines: &[(20, 100)], round_trip_ms: (40, 240), loss_ppm: 5_000, tcp: Some(Transport::Bbr), ..hd },
+        Scene { name: "tight", lines: &[(10.0, 50.0), (1.0, 9.0)], ..hd },
+        Scene { name: "one-weak", lines: &[(1.0, 50.0), (10.0, 50.0), (10.0, 50.0), (10.0, 50.0)], ..hd },
+        Scene { name: "country", homes: 8, lines: &[(20.0, 100.0)], round_trip_ms: (40, 240), loss_ppm: 5_000, tcp: Some(Transport::Bbr), ..hd },
         Scene { name: "house", with: &[OwnUpload], ..hd },
         office,
         Scene { name: "office-wifi", with: &[Jitter], ..office },
@@ -250,8 +313,8 @@ pub fn scenes() -> Vec<Scene> {
         Scene { name: "hiccups", homes: 12, with: &[Hiccups], ..many },
         small_server,
         Scene {
-            name: "web", behind: &[3, 3, 4, 6], origin_uplink: 100,
-            with: &[Pages, Ladder, Impatience, Nats, OpenNats, Unequal, Churn, Radio, Jitter, VariableRate], ..small_server
+            name: "web", behind: &[3, 3, 4, 6], origin_uplink: 100, pages: 100,
+            with: &[WebDevices, Ladder, Impatience, Nats, OpenNats, Unequal, Churn, Radio, Jitter, VariableRate], ..small_server
         },
         Scene { name: "ipv6", with: &[Ipv6, Nats, Unequal, Churn, Radio, VariableRate], ..many },
         thousand,
@@ -261,11 +324,11 @@ pub fn scenes() -> Vec<Scene> {
         Scene { name: "small-replay", seconds: 70, steady: 30, homes: 12, arrival: 24, with: &[Unequal, VariableRate], recorded: 200, ..replay },
         replay,
         world,
-        Scene { name: "world-on-wifi", with: &[PhonesOnWifi, Pages, Nats, OpenNats, Unequal, Churn, Radio, Jitter, VariableRate], ..world },
+        Scene { name: "world-on-wifi", with: &[PhonesOnWifi, WebDevices, Nats, OpenNats, Unequal, Churn, Radio, Jitter, VariableRate], ..world },
         Scene { name: "half-refuse", consent: 50, ..thousand },
         budget,
-        Scene { name: "budget-ladder", with: &[Pages, PhonesOnWifi, Ladder, Nats, OpenNats, Unequal, Churn, Radio, Jitter], ..budget },
-        Scene { name: "website", seconds: 180, steady: 120, are_guests: true, with: &[Pages, PhonesOnWifi, Nats, OpenNats, Unequal, Churn, Radio, Jitter], ..budget },
+        Scene { name: "budget-ladder", pages: 100, with: &[WebDevices, PhonesOnWifi, Ladder, Nats, OpenNats, Unequal, Churn, Radio, Jitter], ..budget },
+        Scene { name: "website", seconds: 180, steady: 120, are_guests: true, pages: 100, with: &[WebDevices, PhonesOnWifi, Nats, OpenNats, Unequal, Churn, Radio, Jitter], ..budget },
         Scene { name: "home-show", homes: 50, stream_kbit: 2_500, origin_uplink: 20, ..budget },
         Scene { name: "company", seconds: 100, steady: 70, homes: 0, offices: &COMPANY, arrival: 25, ..office },
     ]

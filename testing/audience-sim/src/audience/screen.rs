@@ -9,7 +9,10 @@
 
 use std::time::Duration;
 
-use crate::origin::TARGET;
+use espalier_peer_core::TrackName;
+
+use crate::origin::{Origin, TARGET};
+use crate::page::{Playback, millis};
 
 /// A shorter wait for a segment does not stop the picture, because the decoder still has frames.
 const UNNOTICED: Duration = Duration::from_millis(100);
@@ -51,6 +54,14 @@ impl Screen {
 
     pub(super) fn is_shifted(&self) -> bool {
         self.behind > 20
+    }
+
+    /// Returns the tracks with which a native peer's session begins.
+    pub(super) fn tracks(&self, origin: &Origin) -> Vec<TrackName> {
+        if self.is_shifted() {
+            return vec![TrackName::none()];
+        }
+        origin.track_names()[self.level as usize].parse().into_iter().collect()
     }
 
     pub(super) fn is_full(&self, now: Duration) -> bool {
@@ -97,6 +108,15 @@ impl Screen {
     /// Returns how long the buffer lasts.
     pub(super) fn buffer(&self, now: Duration) -> Duration {
         self.dry_at.unwrap_or(now).saturating_sub(now)
+    }
+
+    /// Returns what a video element would show of it.
+    pub(super) fn playback(&self) -> Playback {
+        Playback {
+            buffered_until: self.interval.as_secs_f64() * self.next.unwrap_or(0) as f64,
+            dry_at_ms: self.dry_at.map(millis),
+            paused_until_ms: 0.0,
+        }
     }
 
     /// Plays the segment that was being loaded.

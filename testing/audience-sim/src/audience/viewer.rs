@@ -1,49 +1,64 @@
-//! A viewer during a visit: its line, its player, and what the native peer's shell does.
+//! A viewer during a visit: its line, its player, and its page or native peer.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use espalier_orchestrator_core::origin::CheckIn;
-use espalier_orchestrator_core::{
-    CellEvent, DeviceClass, Locality, NatClass, PeerProfile, PeerRole, SessionOpened,
-};
-use espalier_peer_core::{LinkState, PeerId, TrackName};
-use espalier_peer_proxy::{Access, Event};
+use espalier_peer_core::{LinkState, PeerId};
+use espalier_peer_proxy::Access;
 use http::HeaderMap;
 
-use super::attendance::Attendance;
 use super::figures::Figures;
+use super::hardware::FRAME;
+use super::native::Native;
 use super::people::Visit;
 use super::run::{BEGIN, Delivery};
 use super::scenes::{Ingredient, Scene, bps};
 use super::screen::Screen;
+use super::tab::{Opening, Tab};
 use super::whole;
 use crate::action::Action;
-use crate::device::LOCAL;
+use crate::device::{LOCAL, Response};
 use crate::internet::LineId;
 use crate::network::{MS, Network};
 use crate::origin::{MASTER_URL, Origin};
+use crate::page::{FrontEnd, Input, Steering};
 use crate::planned::Planned;
+use crate::processor::{ProcessorId, Thread};
 use crate::rng::SimRng;
 
 const SECOND: Duration = Duration::from_secs(1);
-/// What a native peer offers by default, in bit/s.
-const OFFER: u64 = 20_000_000;
+
+/// A viewer who comes.
+#[derive(Debug)]
+pub(super) struct Arrival {
+    pub(super) id: PeerId,
+    pub(super) line: LineId,
+    /// The CPU of its page, if it has one.
+    pub(super) processor: Option<ProcessorId>,
+    pub(super) delivery: Delivery,
+    pub(super) rng: SimRng,
+}
+
+/// What stands between a viewer's player and the CDN.
+#[derive(Debug)]
+enum Client {
+    Nothing,
+    Native(Box<Native>),
+    Page(Tab),
+}
 
 #[derive(Debug)]
 pub(super) struct Viewer {
     id: PeerId,
     pub(super) visit: Visit,
     pub(super) line: LineId,
-    delivery: Delivery,
+    client: Client,
     screen: Screen,
     rng: SimRng,
-    /// `None` without Espalier.
-    attendance: Option<Attendance>,
     /// When it was let in. While it waits, that is now.
     arrived: Duration,
     is_waiting: bool,
-    joined: Option<Duration>,
+    has_opened: bool,
     /// When the player requested the segment that it waits for.
     requested: Duration,
     /// When the last outage of its connection ended or will end.
@@ -61,40 +76,39 @@ pub(super) struct Viewer {
 }
 
 impl Viewer {
-    pub(super) fn arrive(
-        id: PeerId,
-        line: LineId,
-        delivery: Delivery,
-        rng: SimRng,
-        scene: &Scene,
-        world: &mut Planned,
-    ) -> Self {
-        let network = &mut world.network;
+    pub(super) fn arrive(arrival: Arrival, scene: &Scene, network: &mut Network) -> Self {
+        let Arrival { id, line, processor, delivery, rng } = arrival;
         let visit = network.ways.visits[&id];
         let now = network.now;
         let behind = scene.behind.iter().cycle().nth(usize::try_from(id.0).unwrap_or(0));
         let screen = Screen::new(network.origin.interval(), *behind.unwrap_or(&3));
         network.lines().attach(id, line);
-        let uploads = !visit.is_telephone || visit.can_spare;
-        let said = CheckIn {
-            viewer: id.0,
-            upload_bps: if uploads { OFFER } else { 0 },
-            is_in_office: visit.office.is_some(),
-            can_lower: true,
-            ..CheckIn::default()
+        let consent = visit.consent(scene, rng.stream("answer", 0));
+        let has_espalier = delivery == Delivery::Espalier;
+        let client = match processor {
+            Some(processor) => {
+                let front_end = if has_espalier { scene.front_end } else { FrontEnd::Plain };
+                let opening = Opening {
+                    seed: rng.stream("page", 0).below(1 << 31),
+                    front_end,
+                    consent,
+                    processor,
+                };
+                Client::Page(Tab::open(id, opening, scene, network))
+            }
+            None if has_espalier => Client::Native(Box::new(Native::new(id, visit, consent))),
+            None => Client::Nothing,
         };
-        let attendance = Attendance::new(said, &visit, scene, rng.stream("answer", 0));
         Self {
             id,
             visit,
             line,
-            delivery: if visit.refuses { Delivery::Cdn } else { delivery },
+            client,
             screen,
             rng,
-            attendance: (delivery == Delivery::Espalier).then_some(attendance),
             arrived: now,
             is_waiting: true,
-            joined: None,
+            has_opened: false,
             requested: now,
             outage_end: None,
             radio_until: now,
@@ -106,93 +120,46 @@ impl Viewer {
         }
     }
 
-    /// Checks in, and starts the player once the viewer is let in.
+    fn is_playing(&self) -> bool {
+        self.screen.first_picture.is_some()
+    }
+
+    fn has_proxy(&self) -> bool {
+        matches!(self.client, Client::Native(_)) && !self.visit.refuses
+    }
+
+    /// Follows the check-ins, and starts the player once it may.
     fn attend(&mut self, world: &mut Planned, figures: &mut Figures) {
         let now = world.network.now;
-        let verdict = self.attendance.as_mut().map(|attendance| {
-            attendance.said.is_in_tree = self.joined.is_some();
-            attendance.step(world);
-            attendance.verdict
-        });
-        let verdict = verdict.unwrap_or_default();
-        self.screen.is_lowered = verdict.is_lowered;
-        if !self.is_waiting {
-            return;
+        let Steering { is_held, is_lowered } = match &mut self.client {
+            Client::Nothing => Steering::default(),
+            Client::Native(native) => {
+                let verdict = native.attend(world);
+                let is_held = verdict.place > 0 && self.is_waiting;
+                Steering { is_held, is_lowered: verdict.is_lowered }
+            }
+            Client::Page(_) if world.network.pages[&self.id].has_begun => {
+                world.network.pages[&self.id].steering
+            }
+            Client::Page(_) => return self.arrived = now,
+        };
+        self.screen.is_lowered = is_lowered;
+        if self.is_waiting && !self.is_playing() {
+            figures.waited += now - std::mem::replace(&mut self.arrived, now);
         }
-        figures.waited += now - std::mem::replace(&mut self.arrived, now);
-        self.is_waiting = verdict.place > 0;
-        if self.is_waiting {
-            return;
-        }
-        if verdict.is_lowered {
+        self.is_waiting = is_held;
+        if is_lowered && !self.is_playing() && self.loading.is_none() {
             self.screen.level = world.network.origin.tracks() - 1;
         }
+        if is_held || std::mem::replace(&mut self.has_opened, true) {
+            return;
+        }
         let mut url = MASTER_URL.to_owned();
-        if self.delivery == Delivery::Espalier {
+        if self.has_proxy() {
             world.network.start_proxy(self.id, Some(url), Access::default());
             url = format!("{LOCAL}master.m3u8");
         }
         self.opening = Some(world.network.get(self.id, &url, HeaderMap::new()));
-    }
-
-    /// Whether the viewer joins now. A page waits for its first frame, unless the origin is full.
-    fn is_ready(&self, scene: &Scene, world: &Planned) -> bool {
-        let Some(attendance) = self.attendance.as_ref().filter(|it| it.shares()) else {
-            return false;
-        };
-        let is_full = attendance.verdict.is_origin_full || world.engine.is_origin_full();
-        !scene.has(Ingredient::Pages)
-            || self.screen.first_picture.is_some()
-            || world.network.now == self.arrived && is_full
-    }
-
-    fn join(&mut self, scene: &Scene, world: &mut Planned) {
-        let id = self.id;
-        let visit = self.visit;
-        let network = &mut world.network;
-        self.joined = Some(network.now);
-        network.add_detached(id.0, OFFER, |config| {
-            (config.upload_is_limited, config.verify) = (false, crate::payload::verify);
-        });
-        network.tell_proxy(id, Event::AgentStarted(PeerRole::Contributor));
-        if let Some((_, fault)) = visit.faulty {
-            fault.begin(id, world);
-        }
-        let opened = SessionOpened {
-            peer: id,
-            attachment: 1,
-            role: PeerRole::Contributor,
-            is_guest: scene.are_guests,
-            upload_bps: OFFER,
-            profile: self.profile(NatClass::Unknown),
-            tracks: self.tracks(&world.network),
-            held: Vec::new(),
-            generation: None,
-        };
-        world.report(id, CellEvent::SessionOpened(opened));
-    }
-
-    fn tracks(&self, network: &Network) -> Vec<TrackName> {
-        if self.screen.is_shifted() {
-            return vec![TrackName::none()];
-        }
-        network.origin.track_names()[self.screen.level as usize].parse().into_iter().collect()
-    }
-
-    fn profile(&self, nat: NatClass) -> PeerProfile {
-        let lan = self.visit.office.map_or(self.id.0, |office| u64::MAX - office);
-        let lan = self.visit.faulty.map_or(lan, |(network, _)| u64::MAX / 2 - network);
-        let lan = if self.visit.has_ipv6 { Locality::ipv6_lan(lan << 24) } else { lan };
-        let device =
-            if self.visit.is_telephone { DeviceClass::Mobile } else { DeviceClass::Desktop };
-        PeerProfile {
-            device,
-            nat,
-            can_spare: self.visit.can_spare,
-            accepts_tcp: self.visit.maps_port && nat == NatClass::Open,
-            locality: Locality { lan, ..Locality::default() },
-            ..PeerProfile::default()
-        }
     }
 
     /// Does what is due. It is called every 10 ms.
@@ -224,28 +191,54 @@ impl Viewer {
         if scene.has(Ingredient::Impatience) && has_waited {
             self.give_up(&mut world.network, figures);
         }
-        if self.joined.is_none() && self.is_ready(scene, world) {
-            figures.joined += 1;
-            self.join(scene, world);
-        }
-        if let Some(joined) = self.joined {
-            let is_overloaded = scene.has(Ingredient::BusyProcessor)
-                && self.id == PeerId(1)
-                && (now - BEGIN).as_secs() >= scene.steady;
-            match age_ms % 750 {
-                140 if is_overloaded => world.network.freeze(self.id),
-                590 if scene.has(Ingredient::BusyPage) => world.network.freeze(self.id),
-                740 if is_overloaded || scene.has(Ingredient::BusyPage) => {
-                    world.network.thaw(self.id)
-                }
-                _ => {}
-            }
-            self.report((now - joined).as_millis(), world);
+        if self.step_client(scene, world, figures) {
+            self.disturb(scene, &mut world.network);
             if age_ms.is_multiple_of(500) {
-                self.count_parents(&world.network, figures);
+                self.count_parents(&mut world.network, figures);
             }
         }
         self.play(scene, &mut world.network, figures);
+    }
+
+    /// Returns whether the viewer has a peer or a page.
+    fn step_client(&mut self, scene: &Scene, world: &mut Planned, figures: &mut Figures) -> bool {
+        let now = world.network.now;
+        if let Client::Page(tab) = &self.client {
+            let age_ms = (now - self.arrived).as_millis();
+            if self.is_playing() && age_ms.is_multiple_of(FRAME.as_millis()) {
+                tab.play(scene, &mut world.network);
+            }
+            if let Some(can_spare) = self.visit.changes_sparing(self.id, age_ms) {
+                world.network.tell_page(self.id, Input::Spare { can_spare });
+            }
+            return true;
+        }
+        let Client::Native(native) = &mut self.client else { return false };
+        if native.joined.is_none() && native.attendance.shares() {
+            figures.joined += 1;
+            native.join(scene, self.screen.tracks(&world.network.origin), world);
+        }
+        native.joined.inspect(|joined| native.report((now - *joined).as_millis(), world)).is_some()
+    }
+
+    /// Lets other scripts or programs block the viewer's engine.
+    fn disturb(&self, scene: &Scene, network: &mut Network) {
+        let id = self.id;
+        let now = network.now;
+        let is_overloaded = scene.has(Ingredient::BusyProcessor)
+            && id == PeerId(1)
+            && (now - BEGIN).as_secs() >= scene.steady;
+        let is_busy = scene.has(Ingredient::BusyPage);
+        let has_page = network.is_page(id);
+        match (now - self.arrived).as_millis() % 750 {
+            140 if is_overloaded => network.freeze(id),
+            590 if is_busy && has_page => {
+                network.work(id, Thread::Main, 150 * MS, Action::nothing())
+            }
+            590 if is_busy => network.freeze(id),
+            740 if is_overloaded || is_busy => network.thaw(id),
+            _ => {}
+        }
     }
 
     /// Ends the visit now. A viewer who reloads the page comes back under a new id.
@@ -260,33 +253,13 @@ impl Viewer {
         figures.gave_up += 1;
     }
 
-    fn report(&self, age_ms: u128, world: &mut Planned) {
-        let peer = self.id;
-        let nat = self.visit.nat;
-        // A peer without UDP waits for the answers of STUN until it gives up.
-        if age_ms == if nat == NatClass::NoUdp { 3_700 } else { 200 } {
-            world.report(peer, CellEvent::ProfileChanged { peer, profile: self.profile(nat) });
-        }
-        let phase_ms = (age_ms + u128::from(peer.0) * 37_000) % 180_000;
-        if self.visit.can_spare && age_ms > 4_000 && matches!(phase_ms, 0 | 15_000) {
-            let profile = PeerProfile { can_spare: phase_ms > 0, ..self.profile(nat) };
-            world.report(peer, CellEvent::ProfileChanged { peer, profile });
-        }
-        if age_ms % 1_000 == 990 {
-            let report = world.network.report_of(peer);
-            match self.visit.faulty {
-                Some((_, fault)) => fault.report(peer, report, world),
-                None => world.report(peer, CellEvent::Report { peer, report }),
-            }
-        }
-    }
-
-    fn count_parents(&mut self, network: &Network, figures: &mut Figures) {
-        let snapshot = network.node(self.id).engine.snapshot(network.now);
-        if snapshot.counters.bytes_from_peers == 0 {
-            return;
-        }
-        let parents = snapshot.tracks.iter().filter_map(|track| track.source?.peer()).collect();
+    fn count_parents(&mut self, network: &mut Network, figures: &mut Figures) {
+        let parents = match &self.client {
+            Client::Nothing => None,
+            Client::Native(native) => native.parents(network),
+            Client::Page(tab) => tab.parents(network),
+        };
+        let Some(parents) = parents else { return };
         let stays = |parent: &&PeerId| network.now < BEGIN + network.ways.visits[parent].end;
         match &self.parents {
             Some(before) => {
@@ -299,12 +272,26 @@ impl Viewer {
     }
 
     /// Counts a segment that has arrived, and lets the player choose the rendition of the next one.
-    fn on_segment(&mut self, scene: &Scene, network: &Network, figures: &mut Figures) {
+    fn on_segment(
+        &mut self,
+        response: &Response,
+        scene: &Scene,
+        network: &Network,
+        figures: &mut Figures,
+    ) {
         let now = network.now;
-        let number = self.screen.loading.unwrap_or(0);
-        let length = network.origin.length(&network.origin.segment(self.screen.level, number));
-        let sample = whole(8.0 * length as f64 / (now - self.requested).as_secs_f64());
-        self.attendance.iter_mut().for_each(|attendance| attendance.downloaded(length, sample));
+        let object = network.origin.segment(self.screen.level, self.screen.loading.unwrap_or(0));
+        let length = network.origin.length(&object);
+        let took = response.took.unwrap_or(now - self.requested).max(MS);
+        let sample = whole(8.0 * length as f64 / took.as_secs_f64());
+        match &mut self.client {
+            Client::Nothing => {}
+            Client::Native(native) => native.attendance.downloaded(length, sample),
+            // What a native peer's engine publishes is checked as it arrives.
+            Client::Page(_) => {
+                assert!(response.body() == network.origin.bytes(&object), "{object}")
+            }
+        }
         let stalls = self.screen.stalls.len();
         self.screen.on_loaded(now);
         let was_out = self.outage_end.is_some_and(|end| now < end + 10 * SECOND);
@@ -320,10 +307,11 @@ impl Viewer {
         if let Some(response) = self.loading.and_then(|id| network.take_response(self.id, id)) {
             self.loading = None;
             match response.is_success() {
-                true => self.on_segment(scene, network, figures),
+                true => self.on_segment(&response, scene, network, figures),
                 false => self.screen.loading = None,
             }
         }
+        network.show_playback((self.id, 0), self.screen.playback());
         let Some(playlist) = self.variants.get(self.screen.level as usize) else { return };
         if !self.screen.is_full(now)
             && let Some(number) = self.screen.poll()
@@ -332,13 +320,10 @@ impl Viewer {
             let local = playlist
                 .strip_suffix("index.m3u8")
                 .map(|folder| folder.to_owned() + &object.file_name("ts"));
-            // A page sees its player's buffer. A native peer has to estimate it.
-            if scene.has(Ingredient::Pages) {
-                network.tell_proxy(self.id, Event::Buffer(Some(self.screen.buffer(now))));
-            }
             self.requested = now;
             let url = local.unwrap_or_else(|| Origin::uri(&object));
-            self.loading = Some(network.get(self.id, &url, HeaderMap::new()));
+            let fragment = network.origin.fragment(self.screen.level, number);
+            self.loading = Some(network.get_media((self.id, 0), &url, HeaderMap::new(), fragment));
         }
         if self.reloading.is_none() && self.screen.reloads(network.origin.next_sequence() - 1, now)
         {
@@ -350,9 +335,10 @@ impl Viewer {
         if let Some(master) = self.opening.and_then(|id| network.take_response(self.id, id)) {
             let text = master.text();
             let uris = text.lines().filter(|line| !line.starts_with('#'));
-            let folder = if self.delivery == Delivery::Espalier { LOCAL } else { "" };
+            let folder = if self.has_proxy() { LOCAL } else { "" };
             self.variants = uris.map(|uri| format!("{folder}{uri}")).collect();
             self.opening = None;
+            network.tell_page(self.id, Input::Master { player: 0, text });
         }
         if let Some((id, requested)) = self.reloading
             && let Some(response) = network.take_response(self.id, id)
@@ -362,6 +348,9 @@ impl Viewer {
             if let Some(newest) = network.origin.last_listed(&text) {
                 self.screen.on_playlist(newest, requested);
                 self.screen.has_ended = text.ends_with("#EXT-X-ENDLIST\n");
+                let last = network.origin.fragment(self.screen.level, newest);
+                let playlist = last.ends_playlist(network.origin.target, !self.screen.has_ended);
+                network.tell_page(self.id, Input::Playlist { player: 0, playlist });
             }
         }
     }
@@ -369,10 +358,25 @@ impl Viewer {
     /// Ends the visit, and counts what the viewer has seen.
     pub(super) fn leave(&mut self, scene: &Scene, world: &mut Planned, figures: &mut Figures) {
         let peer = self.id;
-        let now = world.network.now;
-        if self.is_waiting {
-            return;
+        let network = &mut world.network;
+        if !self.is_waiting {
+            self.count_visit(scene, network, figures);
         }
+        network.lines().cancel(peer, |_| true);
+        network.devices.remove(&peer);
+        let vanishes = self.visit.vanishes;
+        if vanishes && (network.nodes.contains_key(&peer) || network.is_page(peer)) {
+            network.lines().internet.line(self.line).limit(0);
+        }
+        match &self.client {
+            Client::Nothing => {}
+            Client::Native(native) => native.leave(vanishes, world, figures),
+            Client::Page(tab) => tab.leave(vanishes, network, figures),
+        }
+    }
+
+    fn count_visit(&mut self, scene: &Scene, network: &Network, figures: &mut Figures) {
+        let now = network.now;
         self.screen.count_stall(now);
         let start = self.screen.first_picture.unwrap_or(now) - self.arrived;
         figures.starts.push(start);
@@ -388,27 +392,11 @@ impl Viewer {
             figures.steady_stalled +=
                 *length * (*at >= BEGIN + Duration::from_secs(scene.steady)).into();
         }
-        world.network.lines().cancel(peer, |_| true);
-        world.network.devices.remove(&peer);
-        let Some(node) = world.network.nodes.get(&peer) else { return };
-        let snapshot = node.engine.snapshot(now);
-        figures.add_reasons(snapshot.counters.cdn_bytes_by_reason);
-        figures.duplicate_bytes += snapshot.counters.duplicate_bytes;
-        let lost = node.link_reports.iter().filter(|(at, neighbour, state)| {
-            *state == LinkState::Dead && *at < BEGIN + world.network.ways.visits[neighbour].end
+        let lost = network.link_reports.iter().filter(|(at, report)| {
+            report.peer == self.id
+                && report.state == LinkState::Dead
+                && *at < BEGIN + network.ways.visits[&report.neighbour].end
         });
         figures.lost_links += lost.count() as u64;
-        world.network.kill(peer);
-        if self.visit.vanishes {
-            world.network.lines().internet.line(self.line).limit(0);
-        } else {
-            snapshot.links.iter().for_each(|link| world.network.disconnect(peer, link.peer));
-            world.report(peer, CellEvent::Left { peer });
-        }
-        // The node pings after ten seconds of silence, and waits ten more for the answer. A farewell
-        // can be lost, too.
-        let lost =
-            Action::new(move |network| network.at_node.push(CellEvent::SessionLost { peer }));
-        world.network.at(now + 20 * SECOND, lost);
     }
 }

@@ -48,12 +48,20 @@ pub(crate) struct Response {
     pub(crate) url: String,
     pieces: Vec<Bytes>,
     pub(crate) has_broken_off: bool,
+    /// How long it took, if the player is told that.
+    pub(crate) took: Option<Duration>,
     is_over: bool,
     /// The request's headers, in case the proxy redirects it.
     headers: HeaderMap,
 }
 
 impl Response {
+    pub(crate) fn finish(&mut self, status: StatusCode, body: Bytes) {
+        self.status = status;
+        self.pieces = vec![body];
+        self.is_over = true;
+    }
+
     pub(crate) fn body(&self) -> Vec<u8> {
         self.pieces.concat()
     }
@@ -72,14 +80,19 @@ impl Network {
         self.devices.entry(peer).or_default()
     }
 
-    /// Sends a player's request, to its proxy if the URL is below [`LOCAL`]. Returns its number.
-    pub(crate) fn get(&mut self, peer: PeerId, url: &str, headers: HeaderMap) -> u64 {
+    /// Returns the number of a player's new request.
+    pub(crate) fn open_response(&mut self, peer: PeerId, url: &str, headers: HeaderMap) -> u64 {
         let device = self.device(peer);
         device.last_request += 1;
         let id = device.last_request;
-        let response =
-            Response { url: url.to_owned(), headers: headers.clone(), ..Response::default() };
+        let response = Response { url: url.to_owned(), headers, ..Response::default() };
         device.responses.insert(id, response);
+        id
+    }
+
+    /// Sends a player's request, to its proxy if the URL is below [`LOCAL`]. Returns its number.
+    pub(crate) fn get(&mut self, peer: PeerId, url: &str, headers: HeaderMap) -> u64 {
+        let id = self.open_response(peer, url, headers.clone());
         let Some(target) = url.strip_prefix("http://localhost") else {
             self.get_directly(peer, id, url, &headers);
             return id;
@@ -103,8 +116,8 @@ impl Network {
             let arrive = Action::new(move |network| {
                 network.lines().finish(peer, ticket);
                 network.change_response(peer, id, |response| {
-                    (response.status, response.url) = (head.status, head.url);
-                    (response.pieces, response.is_over) = (vec![body], true);
+                    response.url = head.url;
+                    response.finish(head.status, body);
                 });
             });
             (sent, arrive)
@@ -113,7 +126,12 @@ impl Network {
         self.lines().request(peer, ticket, !is_playlist, pieces.into_iter().collect(), now);
     }
 
-    fn change_response(&mut self, peer: PeerId, id: u64, change: impl FnOnce(&mut Response)) {
+    pub(crate) fn change_response(
+        &mut self,
+        peer: PeerId,
+        id: u64,
+        change: impl FnOnce(&mut Response),
+    ) {
         self.device(peer).responses.get_mut(&id).into_iter().next().map(change);
     }
 
@@ -126,6 +144,7 @@ impl Network {
     /// Closes a player's request.
     pub(crate) fn abandon(&mut self, peer: PeerId, id: u64) {
         self.device(peer).responses.remove(&id);
+        self.abandon_in_page(peer, id);
         self.lines().cancel(peer, |ticket| ticket == Ticket::Player(id));
         self.at(self.now, Action::tell_proxy(peer, Event::Abandoned(RequestId(id))));
     }

@@ -262,9 +262,7 @@ impl Cdn {
             _ => WINDOW_OF_PARTS,
         };
         let first = if draw.is_recording { 0 } else { (end / parts).saturating_sub(window) };
-        let is_break =
-            |sequence: u64| sequence > 0 && draw.is_ad(sequence) != draw.is_ad(sequence - 1);
-        let breaks = (0..first).filter(|sequence| is_break(*sequence)).count();
+        let breaks = (0..first).filter(|sequence| draw.is_break(*sequence)).count();
         let mut text = format!(
             "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-MEDIA-SEQUENCE:{first}\n#EXT-X-DISCONTINUITY-SEQUENCE:{breaks}\n"
         );
@@ -280,9 +278,9 @@ impl Cdn {
             let sequence = number / parts;
             let link = |file: String| self.media_link(caller, &file, draw.is_ad(sequence));
             if number % parts == 0 {
-                text.extend(is_break(sequence).then_some("#EXT-X-DISCONTINUITY\n"));
+                text.extend(draw.is_break(sequence).then_some("#EXT-X-DISCONTINUITY\n"));
                 text.extend(
-                    (sequence == first || is_break(sequence) || draw.has_deltas)
+                    (sequence == first || draw.is_break(sequence) || draw.has_deltas)
                         .then(|| date(sequence)),
                 );
             }

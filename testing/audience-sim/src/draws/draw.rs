@@ -3,6 +3,7 @@
 use std::fmt;
 use std::ops::Range;
 
+use crate::page::FrontEnd;
 use crate::rng::{SimRng, mix};
 
 /// One combination of traits. Times are in seconds from the start of the run.
@@ -110,7 +111,9 @@ pub struct Ads {
 pub struct Visit {
     /// When it joins, in milliseconds.
     pub start_ms: u64,
-    /// Whether it reports its player's buffer, as apps do.
+    /// How its page uses Espalier; `None` if it has a native peer.
+    pub page: Option<FrontEnd>,
+    /// Whether its native peer learns its player's buffer, as apps do.
     pub reports_buffer: bool,
     /// Whether a second player shows a small preview of the stream.
     pub has_preview: bool,
@@ -187,6 +190,19 @@ impl Draw {
         draw
     }
 
+    /// Returns the same draw, in which each viewer has a page with this chance in percent. A third of the pages have
+    /// the script, and all if hls.js cannot play the stream.
+    #[must_use]
+    pub fn with_pages(mut self, percent: u64) -> Self {
+        let mut dice = SimRng::new(mix(self.seed)).stream("pages", 0);
+        for visit in &mut self.visits {
+            let has_script = dice.chance(333) || self.format == Format::Dash;
+            let front_end = if has_script { FrontEnd::Script } else { FrontEnd::Adapter };
+            visit.page = dice.chance(percent * 10).then_some(front_end);
+        }
+        self
+    }
+
     /// Drops the traits that the others rule out.
     fn consistent(mut self) -> Self {
         if self.is_recording {
@@ -238,6 +254,7 @@ impl Draw {
         };
         Visit {
             start_ms: dice.below(12_000),
+            page: None,
             reports_buffer: dice.chance(300),
             has_preview: dice.chance(60),
             acts,
@@ -287,9 +304,15 @@ impl fmt::Display for Draw {
         let traits: Vec<_> = values.into_iter().flatten().chain(named).collect();
         write!(formatter, "{} |", traits.join(", "))?;
         for visit in &self.visits {
-            let buffer = if visit.reports_buffer { " app" } else { "" };
+            let client = match visit.page {
+                Some(FrontEnd::Adapter) => " adapter",
+                Some(FrontEnd::Script) => " script",
+                Some(FrontEnd::Plain) => " plain",
+                None if visit.reports_buffer => " app",
+                None => "",
+            };
             let preview = if visit.has_preview { " preview" } else { "" };
-            write!(formatter, " [{}{buffer}{preview}", visit.start_ms / 1_000)?;
+            write!(formatter, " [{}{client}{preview}", visit.start_ms / 1_000)?;
             visit
                 .acts
                 .iter()

@@ -4,6 +4,7 @@
 //! Like hls.js, it starts three segments behind live, loads one item after the other, and repeats a failed
 //! request. After two failures it changes to the other CDN. It finds its place in a playlist by the date.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use espalier_media::hls::{self, MediaPlaylist, Variables};
@@ -16,6 +17,7 @@ use super::stream::{Content, Item, RATES_BPS, SEGMENT};
 use super::viewer::credentials;
 use crate::device::Response;
 use crate::network::{MS, Network};
+use crate::page::{Fragment, Input, Playback, millis};
 
 const MAX_BUFFER: Duration = Duration::from_secs(12);
 /// How long a request may take, and the pause after one has failed.
@@ -25,6 +27,8 @@ const RETRY: Duration = Duration::from_millis(500);
 #[derive(Debug, Default)]
 pub(super) struct Player {
     user: u64,
+    /// Its place among its user's players.
+    number: usize,
     entry: String,
     pub(super) level: usize,
     cdn: usize,
@@ -44,6 +48,8 @@ pub(super) struct Player {
     rewind: u64,
     /// When the buffer will be empty. `None` before the first frame.
     dry_at: Option<Duration>,
+    /// The number of the item after the buffer.
+    buffered_until: u64,
     paused_until: Duration,
     pub(super) seen: Seen,
 }
@@ -68,7 +74,7 @@ pub(super) struct Seen {
     pub(super) is_preview: bool,
     pub(super) plays: Vec<Play>,
     /// The requests that have failed: when they were open, and their status unless they timed out.
-    pub(super) errors: Vec<(std::ops::Range<Duration>, Option<u16>)>,
+    pub(super) errors: Vec<(Range<Duration>, Option<u16>)>,
     /// Answers that no CDN would have given.
     pub(super) faults: Vec<String>,
     /// The time without a picture after the first frame.
@@ -88,6 +94,7 @@ impl Player {
     pub(super) fn new(user: u64, entry: String, level: usize) -> Self {
         Self {
             user,
+            number: level,
             entry,
             level,
             seen: Seen { is_preview: level > 0, ..Seen::default() },
@@ -161,7 +168,9 @@ impl Player {
             && let Some(response) = self.outcome(open.id, open.sent_at, network)
             && let Some(open) = self.reloading.take()
         {
-            response.into_iter().for_each(|response| self.on_playlist(draw, &open, &response));
+            response
+                .into_iter()
+                .for_each(|response| self.on_playlist(draw, &open, &response, network));
         }
         if let Some((open, _)) = &self.loading
             && let Some(response) = self.outcome(open.id, open.sent_at, network)
@@ -171,6 +180,7 @@ impl Player {
                 .into_iter()
                 .for_each(|response| self.on_media(draw, &open, wanted, &response, now));
         }
+        self.show(draw, network);
         let cdns = self.variants.get(self.level).map_or(1, Vec::len);
         if self.failures >= 2 && cdns > 1 {
             (self.cdn, self.failures) = ((self.cdn + 1) % cdns, 0);
@@ -191,8 +201,41 @@ impl Player {
             if reports_buffer {
                 network.tell_proxy(self.peer(), Event::Buffer(Some(self.buffer(now))));
             }
-            self.loading = Some((self.request(draw, url, "", network), wanted));
+            self.show(draw, network);
+            self.loading = Some((self.load(draw, url, wanted, network), wanted));
         }
+    }
+
+    /// Shows its state to its page, if it has one.
+    pub(super) fn show(&self, draw: &Draw, network: &mut Network) {
+        let playback = Playback {
+            buffered_until: draw.interval().as_secs_f64() * self.buffered_until as f64,
+            dry_at_ms: self.dry_at.map(millis),
+            paused_until_ms: millis(self.paused_until),
+        };
+        network.show_playback((self.peer(), self.number), playback);
+    }
+
+    fn fragment(&self, draw: &Draw, number: u64) -> Fragment {
+        let sequence = number / draw.parts();
+        let duration = draw.interval().as_secs_f64();
+        Fragment {
+            level: self.cdn * RATES_BPS.len() + self.level,
+            sequence,
+            start: duration * number as f64,
+            duration,
+            discontinuity: (0..=sequence).filter(|sequence| draw.is_break(*sequence)).count()
+                as u64,
+            is_part: draw.format == Format::Parts,
+        }
+    }
+
+    fn load(&self, draw: &Draw, url: String, wanted: Wanted, network: &mut Network) -> Open {
+        let Wanted::Item(item) = wanted else { return self.request(draw, url, "", network) };
+        let (target, headers) = credentials(draw, self.user, &url);
+        let fragment = self.fragment(draw, item.number);
+        let id = network.get_media((self.peer(), self.number), &target, headers, fragment);
+        Open { id, url, sent_at: network.now }
     }
 
     fn request(&self, draw: &Draw, url: String, query: &str, network: &mut Network) -> Open {
@@ -241,7 +284,14 @@ impl Player {
             Some(self.request(draw, url, if skips { "_HLS_skip=YES" } else { "" }, network));
     }
 
-    fn on_playlist(&mut self, draw: &Draw, open: &Open, response: &Response) {
+    fn on_playlist(
+        &mut self,
+        draw: &Draw,
+        open: &Open,
+        response: &Response,
+        network: &mut Network,
+    ) {
+        let player = self.number;
         if self.variants.is_empty() {
             let text = response.text();
             let base = Url::parse(&open.url).expect("invariant: the URL is valid");
@@ -252,7 +302,7 @@ impl Player {
             let of_level =
                 |level| urls.iter().skip(level).step_by(RATES_BPS.len()).cloned().collect();
             self.variants = (0..RATES_BPS.len()).map(of_level).collect();
-            return;
+            return network.tell_page(self.peer(), Input::Master { player, text });
         }
         let known = self.playlist.take().map(|(playlist, _)| playlist);
         let before = known.as_ref().map(|known| (known.last_sequence(), known.parts.len()));
@@ -261,6 +311,13 @@ impl Player {
                 let has_grown = before != Some((playlist.last_sequence(), playlist.parts.len()));
                 let usual = if draw.format == Format::Parts { 490 * MS } else { SEGMENT };
                 self.reload_at = open.sent_at + if has_grown { usual } else { usual / 2 };
+                if let Some(last) =
+                    listed(&playlist, draw).and_then(|mut listed| listed.next_back())
+                {
+                    let playlist =
+                        self.fragment(draw, last).ends_playlist(SEGMENT, !playlist.ended);
+                    network.tell_page(self.peer(), Input::Playlist { player, playlist });
+                }
                 self.playlist = Some((playlist, open.url.clone()));
             }
             Err(error) => self.seen.faults.push(format!("{} is no playlist: {error}", open.url)),
@@ -272,8 +329,8 @@ impl Player {
         let (playlist, base) = self.playlist.as_ref()?;
         let parts = draw.parts();
         let first = playlist.segments.first()?;
-        let start = u64::try_from(first.program_date_time_ms? / 2_000).ok()? * parts;
-        let count = if parts > 1 { playlist.parts.len() } else { playlist.segments.len() } as u64;
+        let Range { start, end } = listed(playlist, draw)?;
+        let count = end - start;
         if self.next.is_some_and(|next| next < start) {
             self.seen.upsets.push(now);
             (self.next, self.rewind) = (None, 0);
@@ -283,7 +340,10 @@ impl Player {
             0 => 3 + u64::from(parts > 1),
             seconds => seconds / SEGMENT.as_secs(),
         };
-        let number = *self.next.get_or_insert(start + count.saturating_sub(behind));
+        if self.next.is_none() {
+            self.buffered_until = start + count.saturating_sub(behind);
+        }
+        let number = *self.next.get_or_insert(self.buffered_until);
         let at = usize::try_from(number - start).ok()?;
         let uri =
             if parts > 1 { &playlist.parts.get(at)?.uri } else { &playlist.segments.get(at)?.uri };
@@ -319,7 +379,16 @@ impl Player {
         }
         self.count_stall(now);
         self.dry_at = Some(self.dry_at.unwrap_or(now.max(self.paused_until)) + draw.interval());
-        self.next = Some(item.number + 1);
+        self.buffered_until = item.number + 1;
+        self.next = Some(self.buffered_until);
         self.seen.plays.push(Play { content, requested_at: open.sent_at, loaded_at: now });
     }
+}
+
+/// Returns the numbers of a playlist's items.
+fn listed(playlist: &MediaPlaylist, draw: &Draw) -> Option<Range<u64>> {
+    let date_ms = playlist.segments.first()?.program_date_time_ms?;
+    let start = u64::try_from(date_ms / 2_000).ok()? * draw.parts();
+    let count = if draw.parts() > 1 { playlist.parts.len() } else { playlist.segments.len() };
+    Some(start..start + count as u64)
 }

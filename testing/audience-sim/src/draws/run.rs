@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use espalier_media::{TrackIndex, parts_name};
 use espalier_orchestrator_core::channel::Sharing;
-use espalier_orchestrator_core::{Policy, PolicyDraft, TrackInfo};
+use espalier_orchestrator_core::{PeerReport, Policy, PolicyDraft, TrackInfo};
 use espalier_peer_core::PeerId;
 
 use super::Broadcast;
@@ -37,7 +37,7 @@ pub(super) struct Outcome {
     pub(super) sent: Vec<Sent>,
     /// All that the viewers have read from the CDN, and the signer apart from one copy of what is watched live.
     pub(super) cdn_bytes: u64,
-    /// The users whose proxies say at the end that they cannot share, and why.
+    /// The users who say at the end that they cannot share, and why.
     pub(super) marked: Vec<u64>,
     pub(super) unsampled: Vec<u64>,
 }
@@ -57,7 +57,7 @@ impl Draw {
             assert_eq!(world.findings, [], "{self:?}");
             let now = world.network.now;
             if has_peers && now.as_millis() % POLL_MS == 20 {
-                let shared = sharing.update(edges(&world.network, &tracks), now).tracks;
+                let shared = sharing.update(edges(&world, &tracks), now).tracks;
                 signer.follow(&shared, &self.watched(&viewers, now), &mut world.network);
                 signer.serve_archive(&mut world.network);
             }
@@ -110,11 +110,11 @@ impl Draw {
 
 /// Returns the source of each peer in each tree, as its assignment has it.
 fn edges<'a>(
-    network: &'a Network,
+    world: &'a Planned,
     tracks: &'a [TrackInfo],
 ) -> impl Iterator<Item = (PeerId, TrackIndex, espalier_peer_core::Source)> + 'a {
-    network.nodes.iter().flat_map(move |(peer, node)| {
-        node.assigned.iter().filter_map(move |assigned| {
+    world.assigned.iter().flat_map(move |(peer, assigned)| {
+        assigned.iter().filter_map(move |assigned| {
             let track = tracks.iter().find(|track| track.name == assigned.track)?;
             Some((*peer, track.index, assigned.source?))
         })
@@ -123,15 +123,14 @@ fn edges<'a>(
 
 fn outcome(viewers: Vec<Viewer>, signer: &Signer, mut network: Network) -> Outcome {
     let now = network.now;
-    let users = |says: fn(espalier_peer_proxy::Statistics) -> bool| {
-        let proxies = network
-            .devices
-            .iter()
-            .filter_map(|(peer, device)| Some((peer.0, device.proxy.as_ref()?)));
-        proxies.filter(|(_, proxy)| says(proxy.statistics(now))).map(|(user, _)| user).collect()
+    let natives = network.nodes.keys().map(|peer| (*peer, network.report_of(*peer)));
+    let pages = network.gateway.reports().map(|(peer, report)| (peer, report.clone()));
+    let reports: Vec<_> = natives.chain(pages).collect();
+    let users = |says: fn(&PeerReport) -> bool| {
+        reports.iter().filter(|(_, report)| says(report)).map(|(peer, _)| peer.0).collect()
     };
-    let marked = users(|statistics| statistics.is_marked);
-    let unsampled = users(|statistics| statistics.cannot_sample);
+    let marked = users(|report| report.marked_per_viewer);
+    let unsampled = users(|report| report.cannot_sample);
     let players = viewers.into_iter().flat_map(|viewer| {
         viewer.players.into_iter().map(move |mut player| {
             player.count_stall(now);

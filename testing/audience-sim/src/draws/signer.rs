@@ -170,8 +170,7 @@ impl Signer {
     pub(super) fn serve_archive(&mut self, network: &mut Network) {
         let now = network.now;
         for (peer, serial, mut visit) in std::mem::take(&mut feeds(network).visits) {
-            let node = network.node(peer);
-            if !node.feed_open || node.feed_serial != serial {
+            if !network.is_feed_open(peer, serial) {
                 feeds(network).archive.leave(&visit);
                 continue;
             }

@@ -67,6 +67,11 @@ impl Draw {
         self.ads.as_ref().is_some_and(|ads| ads.time.contains(&Self::second_of(sequence)))
     }
 
+    /// Whether a discontinuity comes before a segment.
+    pub(super) fn is_break(&self, sequence: u64) -> bool {
+        sequence > 0 && self.is_ad(sequence) != self.is_ad(sequence - 1)
+    }
+
     pub(super) fn content(&self, user: u64, item: Item) -> Content {
         let sequence = item.number / self.parts();
         let is_regional =

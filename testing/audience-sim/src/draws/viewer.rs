@@ -16,8 +16,12 @@ use super::player::Player;
 use super::stream::{BEGIN, SIGNER};
 use crate::device::LOCAL;
 use crate::internet::LineSpec;
-use crate::network::MS;
+use crate::network::{MS, Network};
+use crate::page::{FrontEnd, Nat, Settings};
 use crate::planned::{Planned, STEP};
+use crate::processor::Hardware;
+use crate::rng::mix;
+use crate::session::SESSION_TIMEOUT;
 
 const LINE: LineSpec = LineSpec {
     up_bps: 20_000_000,
@@ -25,14 +29,16 @@ const LINE: LineSpec = LineSpec {
     delay: Duration::from_millis(8),
     loss_ppm: 0,
 };
-/// The node ends a session that has been silent for so long.
-const SESSION_TIMEOUT: Duration = Duration::from_secs(20);
+/// The device of each page. The draws are not about slow ones.
+const HARDWARE: Hardware = Hardware { cores: 4, speed: 1.5 };
 
 #[derive(Debug)]
 pub(super) struct Viewer {
     pub(super) id: PeerId,
     visit: Visit,
+    /// Whether it has a native peer, and whether it has a page. Without Espalier, it has neither.
     has_peer: bool,
+    has_page: bool,
     /// The main player, and that of a preview.
     pub(super) players: Vec<Player>,
     /// The number of its sessions so far.
@@ -60,8 +66,33 @@ pub(super) fn credentials(draw: &Draw, user: u64, url: &str) -> (String, HeaderM
     (url, headers)
 }
 
+fn open_page(id: PeerId, visit: &Visit, front_end: FrontEnd, network: &mut Network) {
+    let cdn = &network.broadcast.as_ref().expect("invariant: a draw has a broadcast").cdn;
+    let draw = &cdn.draw;
+    let (url, headers) = credentials(draw, id.0, &cdn.entry(id.0));
+    let text = |value: &http::HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
+    let settings = Settings {
+        seed: mix(draw.seed + id.0) >> 33,
+        front_end,
+        url,
+        players: 1 + usize::from(visit.has_preview),
+        has_cookie: draw.has_idle_cookie,
+        sends_credentials: matches!(draw.token, Token::Cookie | Token::Header),
+        headers: headers.iter().map(|(name, value)| (name.to_string(), text(value))).collect(),
+        nat: Nat::Open,
+        is_phone: false,
+        can_spare: false,
+        has_agreed: true,
+        agrees_after_ms: None,
+    };
+    let processor = network.add_processor(HARDWARE);
+    network.open_page(id, processor, Locality { lan: id.0, ..Locality::default() }, settings);
+    // Its player starts at the same time as the one without Espalier.
+    network.thaw(id);
+}
+
 impl Viewer {
-    /// With a `track`, the viewer has a peer.
+    /// With a `track`, the viewer has Espalier.
     pub(super) fn arrive(
         id: PeerId,
         visit: Visit,
@@ -75,7 +106,10 @@ impl Viewer {
         let names_source = entry != cdn.entry(SIGNER) || id.0.is_multiple_of(2);
         let line = network.lines().internet.add_line(LINE);
         network.lines().attach(id, line);
-        if track.is_some() {
+        let page = visit.page.filter(|_| track.is_some());
+        if let Some(front_end) = page {
+            open_page(id, &visit, front_end, network);
+        } else if track.is_some() {
             let trusted = HOSTS.iter().filter_map(|host| format!("http://{host}").parse().ok());
             let access = Access { trusted: trusted.collect(), ..Access::default() };
             let source = std::mem::replace(&mut entry, format!("{LOCAL}master.m3u8"));
@@ -86,7 +120,8 @@ impl Viewer {
         let levels = 0..=usize::from(visit.has_preview);
         let mut viewer = Self {
             id,
-            has_peer: track.is_some(),
+            has_peer: track.is_some() && page.is_none(),
+            has_page: page.is_some(),
             players: levels.map(|level| Player::new(id.0, entry.clone(), level)).collect(),
             visit,
             attachment: 0,
@@ -133,7 +168,7 @@ impl Viewer {
         }
         let is_due = |(second, _): &&(u64, Act)| now == BEGIN + Duration::from_secs(*second);
         if let Some((_, act)) = self.visit.acts.iter().find(is_due).copied() {
-            self.act(act, world);
+            self.act(act, draw, world);
         }
         if self.is_asleep() {
             return;
@@ -149,7 +184,7 @@ impl Viewer {
         }
     }
 
-    fn act(&mut self, act: Act, world: &mut Planned) {
+    fn act(&mut self, act: Act, draw: &Draw, world: &mut Planned) {
         let network = &mut world.network;
         let now = network.now;
         match act {
@@ -159,8 +194,9 @@ impl Viewer {
             Act::Sleep(seconds) => {
                 let time = Duration::from_secs(seconds);
                 self.players.iter_mut().for_each(|player| player.pause(time, now));
+                self.players.iter().for_each(|player| player.show(draw, network));
                 self.sleep = Some(now..now + time);
-                if self.has_peer {
+                if self.has_peer || self.has_page {
                     network.freeze(self.id);
                 }
             }
@@ -172,11 +208,14 @@ impl Viewer {
         if self.has_peer && now == sleep.start + SESSION_TIMEOUT {
             world.event(CellEvent::SessionLost { peer: self.id });
         }
+        if self.has_page && now == sleep.start + SESSION_TIMEOUT {
+            world.network.lose_session(self.id);
+        }
         if now < sleep.end {
             return;
         }
         self.sleep = None;
-        if self.has_peer {
+        if self.has_peer || self.has_page {
             world.network.thaw(self.id);
         }
         if self.has_peer && now + MS > sleep.start + SESSION_TIMEOUT {

@@ -41,7 +41,7 @@ pub(super) struct Flow<T> {
     is_amid_message: bool,
     unsent_pings: VecDeque<T>,
     sent_pings: VecDeque<(u64, T)>,
-    written: u64,
+    pub(super) written: u64,
     pub(super) sent: u64,
     acknowledged: u64,
     pub(super) received: u64,

@@ -108,6 +108,11 @@ impl<T> Internet<T> {
         self.flows[id.0].as_ref().map_or((0, 0), |flow| (flow.sent, flow.received))
     }
 
+    /// Returns how many bytes of an open flow have never been sent.
+    pub(crate) fn unsent(&self, id: FlowId) -> u64 {
+        self.flows[id.0].as_ref().map_or(0, |flow| flow.written - flow.sent)
+    }
+
     /// Sends a message that has this length.
     pub(crate) fn write(&mut self, id: FlowId, length: u64, message: T, now: Duration) {
         if let Some(flow) = &mut self.flows[id.0] {

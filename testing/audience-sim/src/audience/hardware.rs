@@ -1,0 +1,45 @@
+//! The CPUs on which the pages of a scene run.
+
+use std::time::Duration;
+
+use espalier_peer_core::PeerId;
+
+use crate::action::Action;
+use crate::network::Network;
+use crate::processor::{Hardware, Job, ProcessorId, Thread, ThreadId, Work};
+
+/// These are assumed. Their video costs a page nothing, because they decode it in hardware.
+pub(super) const COMPUTER: Hardware = Hardware { cores: 4, speed: 1.5 };
+pub(super) const PHONE: Hardware = Hardware { cores: 4, speed: 0.5 };
+
+/// How often the work that goes on all the time is due.
+pub(super) const FRAME: Duration = Duration::from_millis(40);
+
+/// One computer that runs all browsers and the servers, as in the comparison of real browsers.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Machine {
+    pub(super) cores: u32,
+    /// The share of a core that a browser needs to decode and show the video.
+    pub(super) playing: f64,
+    /// The cores that the encoder, the CDN, the node and all other programs take.
+    pub(super) others: f64,
+}
+
+impl Machine {
+    /// Gives the CPU the other programs' work of one [`FRAME`].
+    pub(super) fn load(&self, processor: ProcessorId, network: &mut Network) {
+        let threads = [Thread::Main, Thread::Network, Thread::Media];
+        for thread in threads {
+            let share = self.others / threads.len() as f64;
+            occupy(processor, (PeerId(0), thread), share, network);
+        }
+    }
+}
+
+/// Gives a thread its work of one [`FRAME`]. If it is behind, it drops that.
+pub(super) fn occupy(processor: ProcessorId, thread: ThreadId, share: f64, network: &mut Network) {
+    if !network.processor(processor).has_work(thread) {
+        let work = Work { cost: FRAME.mul_f64(share), then: Action::nothing() };
+        network.submit(processor, thread, Job::Known(work));
+    }
+}
