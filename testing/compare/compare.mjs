@@ -6,12 +6,16 @@ import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { enter } from "../../testing/browser/namespaces.mjs";
 import { PUBLIC_HUB, makePublicHub } from "../../testing/browser/network.mjs";
+import { coresForPlainPlayer } from "./lib/calibration.mjs";
+import { CpuQuota, NoQuota } from "./lib/cpu_quota.mjs";
+import { PageFault, checkRecords, faultsOf } from "./lib/faults.mjs";
 import { WrongOption, checkPrograms, optionsFrom } from "./lib/options.mjs";
 import { Origin } from "./lib/origin.mjs";
 import { play } from "./lib/run.mjs";
-import { streamOf } from "./lib/scenes.mjs";
+import { scenes, streamOf } from "./lib/scenes.mjs";
 import { System } from "./lib/system.mjs";
 import { report, table } from "./lib/table.mjs";
+import { playVisits } from "./lib/visits/run.mjs";
 
 /** Makes one stream at a time, because each one costs processor time. */
 class Streams {
@@ -39,25 +43,34 @@ class Streams {
   }
 }
 
-async function compare(directory, { scenes, systems: names, runs, rate, wishes, results }) {
-  const systems = await Promise.all(names.map((name) => System.load(name)));
-  checkPrograms({ scenes, systems: names });
+/** Plays a scene once with one system, stores the record, and prints its row and its faults. */
+async function measure(round, system, results, records) {
+  const playScene = scenes[round.scene].visitors ? playVisits : play;
+  const record = await playScene({ ...round, system });
+  const name = `${round.scene}-${system.name.replace(":", "-")}-${record.began}.json`;
+  await writeFile(join(results, name), JSON.stringify(record));
+  records.push(record);
+  console.log(table([record], records).split("\n").at(-1));
+  for (const fault of faultsOf(record)) console.error(`fault: ${fault}`);
+}
+
+async function compare(directory, options) {
+  const { runs, seed, rate, wishes, results } = options;
+  const systems = await Promise.all(options.systems.map((name) => System.load(name)));
+  checkPrograms(options);
+  if (wishes.cpu) await CpuQuota.check();
   await makePublicHub();
   const streams = new Streams(directory);
   await mkdir(streams.pages);
   for (const system of systems) await system.publish(streams.pages);
   const records = [];
   try {
-    for (let run = 1; run <= runs; run++)
-      for (const scene of scenes) {
+    for (let run = seed; run < seed + runs; run++)
+      for (const scene of options.scenes) {
         const origin = await streams.get(streamOf(scene, rate));
-        for (const system of systems) {
-          const record = await play({ system, scene, run, wishes, origin, directory });
-          const name = `${scene}-${system.name.replace(":", "-")}-${record.began}.json`;
-          await writeFile(join(results, name), JSON.stringify(record));
-          records.push(record);
-          console.log(table([record]).split("\n").at(-1));
-        }
+        const cores = wishes.cpu && wishes.cpu * (await coresForPlainPlayer(scene, origin));
+        const round = { scene, run, wishes, cores, origin, directory };
+        for (const system of systems) await measure(round, system, results, records);
       }
   } finally {
     await streams.end();
@@ -73,6 +86,7 @@ async function main() {
   try {
     const records = await compare(directory, options);
     console.log(`\n${report(records)}`);
+    checkRecords(records);
   } finally {
     await rm(directory, { recursive: true, force: true });
   }
@@ -81,7 +95,7 @@ async function main() {
 try {
   await main();
 } catch (error) {
-  if (!(error instanceof WrongOption)) throw error;
+  if (![WrongOption, PageFault, NoQuota].some((kind) => error instanceof kind)) throw error;
   console.error(`error: ${error.message}`);
-  process.exitCode = 2;
+  process.exitCode = error instanceof WrongOption ? 2 : 1;
 }

@@ -3,11 +3,13 @@
 //
 //   node lib/cdn.mjs (--live DIR | --upstream URL) --pages DIR [--host ADDRESS]
 //
+// The stream is at /live, and with signed URLs at /signed.
 // `GET /counts` returns the counts, and `DELETE /counts` resets them.
 import { readFile } from "node:fs/promises";
-import { join, normalize } from "node:path";
+import { basename, join, normalize } from "node:path";
 import { parseArgs } from "node:util";
 import { begin, serve } from "../../../testing/browser/http.mjs";
+import { signPlaylist, signedClient } from "./signed_urls.mjs";
 
 /**
  * Bytes per write. Bodies are sent in pieces, so that an interrupted transfer is
@@ -75,24 +77,39 @@ function shared(path) {
   return asked.get(path);
 }
 
+function readLive(path, search) {
+  return options.upstream ? shared(path + search) : readFile(join(options.live, path));
+}
+
+const isPlaylist = (path) => path.endsWith(".m3u8");
+
+function deliver(response, path, file) {
+  const client = countsOf(response.req);
+  const kind = isPlaylist(path) ? "playlist" : "media";
+  client[`${kind}Requests`] += 1;
+  return send(response, begin(response, path, file), (bytes) => (client[`${kind}Bytes`] += bytes));
+}
+
+async function deliverSigned(response, name, query) {
+  const client = signedClient(query, name);
+  if (client === undefined) return response.writeHead(403).end();
+  const file = await readLive(`/${name}`, "");
+  const own = isPlaylist(name) ? Buffer.from(signPlaylist(String(file), client)) : file;
+  return deliver(response, name, own);
+}
+
 async function answer(request, response) {
   response.setHeader("Cache-Control", "no-store").setHeader("Accept-Ranges", "bytes");
-  const { pathname, search } = new URL(request.url, "http://cdn");
+  const { pathname, search, searchParams } = new URL(request.url, "http://cdn");
   const path = normalize(pathname);
   if (path === "/counts") {
     if (request.method === "DELETE") counts = {};
     return response.end(JSON.stringify(counts));
   }
-  const live = path.startsWith("/live/");
-  const local = live ? join(options.live ?? "", path.slice(5)) : join(options.pages, path);
-  const file =
-    live && options.upstream ? await shared(path.slice(5) + search) : await readFile(local);
-  const body = begin(response, path, file);
-  if (!live) return response.end(body);
-  const client = countsOf(request);
-  const kind = path.endsWith(".m3u8") ? "playlist" : "media";
-  client[`${kind}Requests`] += 1;
-  await send(response, body, (bytes) => (client[`${kind}Bytes`] += bytes));
+  if (path.startsWith("/signed/")) return deliverSigned(response, basename(path), searchParams);
+  if (path.startsWith("/live/"))
+    return deliver(response, path, await readLive(path.slice("/live".length), search));
+  return response.end(begin(response, path, await readFile(join(options.pages, path))));
 }
 
 const server = await serve(answer, { host: options.host, keepAliveTimeout: 60_000 });

@@ -9,7 +9,7 @@ export function quantile(numbers, share) {
 }
 
 export const median = (numbers) => quantile(numbers, 0.5);
-const sum = (numbers) => numbers.reduce((total, number) => total + (number ?? 0), 0);
+export const sum = (numbers) => numbers.reduce((total, number) => total + (number ?? 0), 0);
 
 /** Returns how many bytes the audience had received and played until a moment. */
 function totals({ viewers, cdn }) {
@@ -22,7 +22,7 @@ function totals({ viewers, cdn }) {
   };
 }
 
-const percent = (share) => share * 100;
+export const percent = (share) => share * 100;
 const offload = ({ fromCdn, played }) => percent(1 - fromCdn / played);
 
 const uplinkOf = (line) => (line?.serves === false ? 0 : (line?.up ?? Infinity));

@@ -3,21 +3,24 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
+import { browserFor } from "./chromium.mjs";
 import { PROGRAMS } from "./origin.mjs";
 import { scenes } from "./scenes.mjs";
-import { CHROMIUM } from "./viewers.mjs";
 
 /** The user has to change an option. */
 export class WrongOption extends Error {}
 
 const USAGE = `Plays scenes with each system in turn and prints the figures. README.md says what they mean.
 
-  npm run compare                                   every scene with every system: an hour
+  npm run compare                                   every scene with every system: hours
   npm run compare -- --scene hd --system plain --system espalier --runs 3
 
   --scene NAME               ${Object.keys(scenes).join(", ")}; may be repeated
   --system NAME[:VARIANT]    plain, p2p-media-loader, espalier, espalier-script, floor
   --rate MBIT                the stream's rate, instead of the scene's own
+  --cpu MULTIPLE             each browser gets this multiple of the CPU time that plain hls.js needs
+  --visit SECONDS            the mean length of a visit, in the scenes "visits"
+  --seed N                   the seed of the first run; each further run takes the next
   --runs N  --seconds N  --viewers N  --natives N  --apart SECONDS  --results FOLDER`;
 
 /** The options that are numbers, with the least and the greatest value. */
@@ -28,8 +31,11 @@ const NUMBERS = {
   natives: [0, 100],
   apart: [0, 3_600],
   rate: [0.5, 100],
+  cpu: [1, 1000],
+  visit: [10, 86_400],
+  seed: [1, 1_000_000],
 };
-const WHOLE = ["runs", "viewers", "natives"];
+const WHOLE = ["runs", "viewers", "natives", "seed"];
 
 function parse(words) {
   const text = { type: "string" };
@@ -68,7 +74,8 @@ export function checkPrograms({ scenes: names, systems }) {
   const espalier = systems.some((name) => name.startsWith("espalier"));
   const own = espalier ? ["espalier", "espalier-orchestrator", "espalier-peer"] : [];
   if (names.some((name) => scenes[name].parts)) own.push("espalier");
-  const missing = [CHROMIUM, ...own.map((name) => join(PROGRAMS, name))].find(
+  const browsers = names.map((name) => browserFor(scenes[name]));
+  const missing = [...browsers, ...own.map((name) => join(PROGRAMS, name))].find(
     (file) => !existsSync(file),
   );
   if (missing)
@@ -90,9 +97,15 @@ export function optionsFrom(words) {
       `there is no scene ${unknown.join(", ")}, only ${Object.keys(scenes).join(", ")}`,
     );
   const entries = Object.entries(texts).map(([name, text]) => [name, number(name, text)]);
-  const { runs = 1, rate, ...wishes } = Object.fromEntries(entries);
+  const { runs = 1, seed = 1, rate, ...wishes } = Object.fromEntries(entries);
   const fixed = scene.filter((name) => scenes[name].rates);
   if (rate !== undefined && fixed.length > 0)
     throw new WrongOption(`--rate is not for ${fixed.join(", ")}, which has several renditions`);
-  return { scenes: scene, systems: system, results, runs, rate, wishes };
+  const homeless = scene.filter((name) => !scenes[name].lines);
+  if (wishes.cpu !== undefined && homeless.length > 0)
+    throw new WrongOption(`--cpu is not for ${homeless.join(", ")}, whose viewers share browsers`);
+  const light = scene.filter((name) => scenes[name].isLight);
+  if (wishes.natives > 0 && light.length > 0)
+    throw new WrongOption(`--natives is not for ${light.join(", ")}, which has only browsers`);
+  return { scenes: scene, systems: system, results, runs, seed, rate, wishes };
 }

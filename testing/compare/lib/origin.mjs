@@ -4,6 +4,7 @@ import { mkdir, readFile, readdir, rm, stat } from "node:fs/promises";
 import { fileURLToPath } from "node:url";
 import { basename, join } from "node:path";
 import { Program, until } from "../../../testing/browser/processes.mjs";
+import { signedQuery } from "./signed_urls.mjs";
 
 export const PROGRAMS =
   process.env.ESPALIER_BIN_DIR ??
@@ -17,6 +18,10 @@ const OLD_MS = 120_000;
 
 const SOUND = "-re -f lavfi -i sine=sample_rate=48000";
 const X264 = "-c:v libx264 -preset ultrafast -tune zerolatency -threads 1 -pix_fmt yuv420p";
+const HLS =
+  `-f hls -hls_time ${SEGMENT_SECONDS} -hls_list_size ${WINDOW} -master_pl_name master.m3u8 ` +
+  "-hls_flags program_date_time+temp_file+independent_segments";
+const HLS_FILES = "-hls_segment_filename seg%v-%06d.ts stream%v.m3u8";
 const words = (...lines) => lines.flatMap((line) => line.split(" "));
 
 /** The rate of the video in kbit/s, if a rendition is delivered at `rate` Mbit/s. */
@@ -46,12 +51,22 @@ function encoder(rates) {
     ...renditions,
     ...words(
       `${X264} -x264-params nal-hrd=cbr -g ${group} -keyint_min ${group} -sc_threshold 0`,
-      `-c:a aac -b:a 96k -f hls -hls_time ${SEGMENT_SECONDS} -hls_list_size ${WINDOW}`,
-      "-hls_flags program_date_time+temp_file+independent_segments -master_pl_name master.m3u8",
+      `-c:a aac -b:a 96k ${HLS}`,
     ),
     ...["-var_stream_map", rates.map((_, index) => `v:${index},a:${index}`).join(" ")],
-    ...words("-hls_segment_filename seg%v-%06d.ts stream%v.m3u8"),
+    ...words(HLS_FILES),
   ];
+}
+
+/** A tiny frame without audio, which costs almost nothing to show. MPEG-TS adds 3 % to the video. */
+function lightEncoder([rate]) {
+  const video = `${Math.round(rate * 970)}k`;
+  const group = 5 * SEGMENT_SECONDS;
+  return words(
+    `-nostdin -loglevel error -re -f lavfi -i testsrc2=size=64x36:rate=5 ${X264}`,
+    `-b:v ${video} -minrate ${video} -maxrate ${video} -bufsize ${video} -x264-params nal-hrd=cbr`,
+    `-g ${group} -keyint_min ${group} -sc_threshold 0 ${HLS} -var_stream_map v:0 ${HLS_FILES}`,
+  );
 }
 
 /** The same picture, with segments in parts of half a second. */
@@ -72,7 +87,7 @@ export class Origin {
   /**
    * `live` is a folder for the stream, and `pages` that of the viewers' pages. `host` is the address
    * at which viewers find both. `stream` has the renditions' `rates` in Mbit/s, the lowest first,
-   * and says whether segments come in `parts`.
+   * and says whether segments come in `parts`, and whether it `isLight`.
    */
   constructor({ live, pages, host, stream }) {
     Object.assign(this, { live, pages, host, stream });
@@ -83,17 +98,20 @@ export class Origin {
    * stream that has run for long.
    */
   async start() {
-    const { rates, parts } = this.stream;
+    const { rates, parts, isLight } = this.stream;
     await mkdir(this.live, { recursive: true });
     const program = fileURLToPath(new URL("cdn.mjs", import.meta.url));
-    const args = ["--pages", this.pages, "--host", this.host];
+    const args = ["--pages", this.pages, "--host", isLight ? "0.0.0.0" : this.host];
     if (parts) args.push("--upstream", await this.startInParts());
     else {
-      this.encoder = new Program("ffmpeg", encoder(rates), { cwd: this.live });
+      const encoding = isLight ? lightEncoder(rates) : encoder(rates);
+      this.encoder = new Program("ffmpeg", encoding, { cwd: this.live });
       args.push("--live", this.live);
     }
     this.cdn = new Program(process.execPath, [program, ...args]);
-    this.uri = `http://${this.host}:${await this.cdn.announced("CDN_PORT")}`;
+    // A light stream plays in the headless shell, whose only secure context without TLS is this name.
+    const hostName = isLight ? "localhost" : this.host;
+    this.uri = `http://${hostName}:${await this.cdn.announced("CDN_PORT")}`;
     this.playlist = `${this.uri}/live/master.m3u8`;
     const playlist = parts ? "index.m3u8" : "stream0.m3u8";
     await until("a full playlist", async () => {
@@ -110,6 +128,11 @@ export class Origin {
     this.encoder = new Program("bash", ["-c", line], { cwd: this.live });
     const playlist = await this.encoder.announced("ESPALIER_ORIGIN");
     return playlist.replace("/master.m3u8", "");
+  }
+
+  /** Returns the URL of a client's own playlist, in which all URLs are signed for that client. */
+  signedPlaylist(client) {
+    return `${this.uri}/signed/master.m3u8${signedQuery(client, "master.m3u8")}`;
   }
 
   get processes() {

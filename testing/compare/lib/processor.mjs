@@ -14,7 +14,8 @@ function statusOf(pid) {
   }
 }
 
-function processes() {
+/** Returns the `parent` and the CPU `seconds` of each process, by its id. */
+export function processes() {
   const found = new Map();
   for (const name of readdirSync("/proc")) {
     if (!/^\d+$/.test(name)) continue;
@@ -72,9 +73,13 @@ export class Processor {
     }
   }
 
+  stop() {
+    clearInterval(this.timer);
+  }
+
   /** Returns the seconds of each group, and those of all other processes on this machine. */
   async end() {
-    clearInterval(this.timer);
+    this.stop();
     this.#sample();
     const seconds = {};
     for (const [pid, { group, seconds: now }] of this.#last)

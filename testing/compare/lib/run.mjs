@@ -1,23 +1,14 @@
 // Plays a scene with one system, and records what was measured.
 import { SEGMENT_SECONDS } from "./origin.mjs";
 import { Processor } from "./processor.mjs";
+import { randomFrom } from "./random.mjs";
 import { scenes } from "./scenes.mjs";
 import { Viewers } from "./viewers.mjs";
+import { wait } from "./wait.mjs";
 
 const LOOK_SECONDS = 5;
 /** A new browser is busy for about this long. */
 const SETTLE_SECONDS = 3;
-
-const wait = (seconds) => new Promise((resolve) => setTimeout(resolve, seconds * 1000));
-
-/**
- * Returns a random number generator (Park and Miller's). The same seed gives the same numbers, so
- * that every system loses the same viewers.
- */
-function randomFrom(seed) {
-  let state = 1 + (seed % 2_147_483_646);
-  return () => (state = (state * 48_271) % 2_147_483_647) / 2_147_483_647;
-}
 
 /** Takes samples every few seconds, and at the moments that a scene names. */
 class Looks {
@@ -48,14 +39,15 @@ class Looks {
   }
 }
 
-/** Plays a scene. `wishes` are its parameters. */
-export async function play({ system, scene, run, wishes, origin, directory }) {
+/** Plays a scene. `wishes` are its parameters, and `cores` is the CPU time of each browser. */
+export async function play({ system, scene, run, wishes, cores, origin, directory }) {
   const { lines, nativeLines = lines, behind, natives: own = 0, play: act } = scenes[scene];
   const natives = { count: wishes.natives ?? own, lines: nativeLines };
   const running = await system.start({ origin, directory, behind, natives });
   const { options, control, processes = {} } = running;
-  const viewers = new Viewers({ origin, page: system.page, options, lines });
+  const viewers = new Viewers({ origin, page: system.page, options, lines, cores });
   const processor = new Processor();
+  let looks;
   try {
     await viewers.open();
     await origin.countAnew();
@@ -64,9 +56,9 @@ export async function play({ system, scene, run, wishes, origin, directory }) {
       await viewers.prepare(count);
       await wait(SETTLE_SECONDS);
       began = Date.now();
-      await processor.start({ ...origin.processes, ...processes });
+      await processor.start({ ...origin.processes, ...viewers.processes, ...processes });
     };
-    const looks = new Looks(async () => {
+    looks = new Looks(async () => {
       const [cdn, sights, natives] = await Promise.all([
         origin.counts(),
         viewers.look(),
@@ -81,7 +73,7 @@ export async function play({ system, scene, run, wishes, origin, directory }) {
     for (const { last } of viewers.all)
       if (last) last.wrongFragments = await origin.countWrong(last.fragments);
     return {
-      ...{ system: system.name, scene, run, wishes, stream: origin.stream },
+      ...{ system: system.name, scene, run, wishes, cores, stream: origin.stream },
       ...{ began, ended: Date.now(), found },
       ...{ processor: await processor.end(), control: control && { ...control.counts() } },
       looks: looks.all,
@@ -92,6 +84,8 @@ export async function play({ system, scene, run, wishes, origin, directory }) {
       explanation: await running.explain?.(),
     };
   } finally {
+    clearInterval(looks?.timer);
+    processor.stop();
     await viewers.close();
     await running.end();
   }

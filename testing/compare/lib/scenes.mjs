@@ -2,6 +2,7 @@
 // prepare(count), wait(seconds), end() }. The steady part is the time from the moment "steady" to the
 // end of the scene, or until the scene calls `end`. The parameters of a scene are the length of this
 // part, the number of viewers, and the seconds between their arrivals. What it returns is recorded.
+// A scene with `visitors` has no function of its own: visits/run.mjs plays it.
 import { ping, upload } from "./house.mjs";
 
 async function arrive({ viewers, wait, prepare }, count, apart) {
@@ -26,6 +27,9 @@ const HOME = { up: 3, down: 20 };
 const line = (up, down) => ({ up, down, queueMs: 200, burstMs: 5 });
 /** Four browsers at 6 Mbit/s are the most that two cores carry, if they do not start at once. */
 const hd = (stage, wishes) => steady(stage, { viewers: 4, apart: 3, ...wishes });
+
+const HD = { rate: 6, lines: [line(10, 50)], play: hd };
+const WIFI = { ...HD, lines: [{ ...line(10, 50), far: { ms: 20, lost: 0, wifi: true } }] };
 
 /** The scene `hd` with a round trip in ms between viewers, and a loss in percent. */
 const far = (ms, percent) => ({
@@ -52,13 +56,21 @@ async function house(stage, { seconds = 30, viewers = 1, apart = 3 }) {
   return { idle, busy, sent, upload: uploaded };
 }
 
+/** Short visits on mixed uplinks. The `visitors` may have a cookie, or signed URLs. */
+const visits = (visitors) => ({
+  rate: 0.8,
+  isLight: true,
+  lines: [4, 0.25, 1, 10, 0.5, 2, 0.25, 1.5].map((up) => line(up, 30)),
+  visitors,
+});
+
 /** The rate of a stream in Mbit/s, if neither the scene nor the user sets one. */
 const RATE = 1.6;
 
 /** Returns what a scene's viewers watch: the renditions' rates in Mbit/s, the lowest first. */
 export function streamOf(scene, rate) {
-  const { parts = false, rates, rate: own = RATE } = scenes[scene];
-  return { parts, rates: rates ?? [rate ?? own] };
+  const { parts = false, isLight = false, rates, rate: own = RATE } = scenes[scene];
+  return { parts, isLight, rates: rates ?? [rate ?? own] };
 }
 
 export const scenes = {
@@ -89,11 +101,8 @@ export const scenes = {
     lines: [HOME],
     play: (stage, wishes) => steady(stage, { viewers: 4, ...wishes }),
   },
-  hd: {
-    rate: 6,
-    lines: [line(10, 50)],
-    play: hd,
-  },
+  hd: HD,
+  "hd-light": { ...HD, isLight: true },
   "hd-slow": {
     rate: 6,
     lines: [line(5, 25)],
@@ -107,11 +116,8 @@ export const scenes = {
     play: hd,
   },
   wired: far(20, 0),
-  wifi: {
-    rate: 6,
-    lines: [{ ...line(10, 50), far: { ms: 20, lost: 0, wifi: true } }],
-    play: hd,
-  },
+  wifi: WIFI,
+  "wifi-light": { ...WIFI, isLight: true },
   "busy-page": {
     rate: 6,
     lines: [{ ...line(10, 50), longTasks: true }],
@@ -152,6 +158,9 @@ export const scenes = {
     nativeLines: [{ ...line(1, 50), serves: false }],
     play: house,
   },
+  visits: visits({ haveCookie: true }),
+  "visits-no-cookie": visits({}),
+  "visits-signed": visits({ haveSignedUrls: true }),
   churn: {
     async play(stage, { seconds = 70, viewers = 8, apart = 0.5 }) {
       await arrive(stage, viewers, apart);

@@ -64,11 +64,15 @@ export class System {
     };
   }
 
-  /** Starts the system's servers. `options` in the result go to each viewer's page. */
+  /**
+   * Starts the system's servers, which read the stream at the context's `playlist`, or else at the
+   * origin's. `options` in the result go to each viewer's page.
+   */
   async start(context) {
-    const running = await this.program.start(context, this.variant);
+    const playlist = context.playlist ?? context.origin.playlist;
+    const running = await this.program.start({ ...context, playlist }, this.variant);
     const hls = this.#settings(context, running.options.hls);
-    running.options = { ...running.options, hls, playlist: context.origin.playlist };
+    running.options = { ...running.options, hls, playlist };
     return running;
   }
 }

@@ -1,5 +1,6 @@
 // Formats the figures of many runs as a Markdown table, with the median and the range of the runs.
 import { figuresOf, median, quantile } from "./figures.mjs";
+import { figuresOfVisits } from "./visits/figures.mjs";
 
 const COLUMNS = {
   offload: ["offload, whole run, %", 1],
@@ -19,6 +20,23 @@ const COLUMNS = {
   others: ["others' load, % of a core", 0],
 };
 
+const VISITS_COLUMNS = {
+  offload: ["offload, %", 1],
+  bytesRatio: ["CDN bytes, ratio", 2],
+  requestsRatio: ["CDN requests, ratio", 2],
+  requests: ["CDN requests a minute", 0],
+  latency: COLUMNS.latency,
+  firstFrame: COLUMNS.firstFrame,
+  stalls: COLUMNS.stalls,
+  stalledSeconds: COLUMNS.stalledSeconds,
+  processor: COLUMNS.processor,
+  quota: ["CPU limit, % of a core", 1],
+  linksMade: ["links tried a visit", 1],
+  linksOpened: ["links opened a visit", 1],
+  coresBusy: ["cores busy", 2],
+  others: COLUMNS.others,
+};
+
 /** Returns the median of some numbers, and their range. */
 export function cell(numbers, digits) {
   const [least, middle, most] = [quantile(numbers, 0), median(numbers), quantile(numbers, 1)];
@@ -30,29 +48,41 @@ export function cell(numbers, digits) {
     : `${text(middle)} (${text(least)}–${text(most)})`;
 }
 
-const groupBy = (records, key) => {
-  const groups = new Map();
-  for (const record of records)
-    groups.set(key(record), [...(groups.get(key(record)) ?? []), record]);
-  return [...groups].sort(([a], [b]) => (a < b ? -1 : 1));
-};
+/** Runs with different limits of CPU time, or crowds of different sizes, get rows of their own. */
+function sceneOf({ scene, wishes, visits }) {
+  const size = visits && `${wishes.viewers} browsers`;
+  return [scene, size, wishes?.cpu && `CPU × ${wishes.cpu}`].filter(Boolean).join(", ");
+}
 
-export function table(records) {
-  const titles = ["scene", "system", "runs", ...Object.values(COLUMNS).map(([title]) => title)];
-  const rows = groupBy(records, ({ scene, system }) => `${scene} | ${system}`).map(
-    ([name, runs]) => {
-      const figures = runs.map(figuresOf);
-      const cells = Object.entries(COLUMNS).map(([key, [, digits]]) =>
-        cell(
-          figures.map((one) => one[key]),
-          digits,
-        ),
-      );
-      return [name, runs.length, ...cells];
-    },
-  );
+/** Returns a table with the `columns` of the figures that `calculate` finds in each record. */
+function tableOf(records, columns, calculate) {
+  const titles = ["scene", "system", "runs", ...Object.values(columns).map(([title]) => title)];
+  const groups = Map.groupBy(records, (record) => `${sceneOf(record)} | ${record.system}`);
+  const rows = [...groups.keys()].sort().map((name) => {
+    const runs = groups.get(name).map(calculate);
+    const cells = Object.entries(columns).map(([key, [, digits]]) => {
+      const numbers = runs.map((figures) => figures[key]);
+      return cell(numbers, digits);
+    });
+    return [name, runs.length, ...cells];
+  });
   const line = (cells) => `| ${cells.join(" | ")} |`;
   return [titles, titles.map(() => "---"), ...rows].map(line).join("\n");
+}
+
+/**
+ * Returns a table for the scenes with visits, and one for the others. Ratios refer to the runs of
+ * p2p-media-loader among `all`.
+ */
+export function table(records, all = records) {
+  const { crowds, others } = Object.groupBy(records, ({ visits }) =>
+    visits ? "crowds" : "others",
+  );
+  const tables = [
+    others && tableOf(others, COLUMNS, (record) => figuresOf(record)),
+    crowds && tableOf(crowds, VISITS_COLUMNS, (record) => figuresOfVisits(record, all)),
+  ];
+  return tables.filter(Boolean).join("\n\n");
 }
 
 /** Returns how long the viewers that joined during or after the outage took to find a peer. */

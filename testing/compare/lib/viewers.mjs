@@ -1,26 +1,11 @@
 // Opens the viewers. Each has a page in its own browser context. They share a few browsers, or each
 // has a browser behind its own home connection.
-import { fileURLToPath } from "node:url";
-import puppeteer from "puppeteer-core";
 import { Home } from "../../../testing/browser/network.mjs";
+import { launch } from "./chromium.mjs";
+import { CpuQuota } from "./cpu_quota.mjs";
+import { startWatching } from "./faults.mjs";
 
-export const CHROMIUM = process.env.CHROMIUM ?? "/usr/bin/chromium";
-const AT_HOME = fileURLToPath(new URL("chromium-at-home.sh", import.meta.url));
 const BROWSERS = 2;
-const ARGUMENTS = [
-  "--no-sandbox",
-  "--disable-gpu",
-  "--disable-dev-shm-usage",
-  "--autoplay-policy=no-user-gesture-required",
-  "--mute-audio",
-  // Every viewer runs as if its page were visible.
-  "--disable-background-timer-throttling",
-  "--disable-renderer-backgrounding",
-  "--disable-backgrounding-occluded-windows",
-  // For WebRTC on one machine, use loopback as an interface, and real addresses without mDNS.
-  "--allow-loopback-in-peer-connection",
-  "--disable-features=WebRtcHideLocalIpsWithMdns,Translate,MediaRouter,OptimizationHints",
-];
 
 /** Blocks a page for 150 ms in every 750, as advertisements and chats do. */
 function blockRegularly() {
@@ -39,33 +24,25 @@ export class Viewers {
 
   /**
    * `page` is the page to open, with its `options`. The viewers have the `lines` in turn. Without
-   * them, all viewers are on loopback.
+   * them, all viewers are on loopback. With `cores`, a home's browser gets only that much CPU time.
    */
-  constructor({ origin, page, options, lines }) {
-    Object.assign(this, { origin, page, options, lines });
+  constructor({ origin, page, options, lines, cores }) {
+    Object.assign(this, { origin, page, options, lines, cores });
   }
 
   get watching() {
     return this.all.filter((viewer) => viewer.page && !viewer.left);
   }
 
-  #launch(executablePath, env) {
-    return puppeteer.launch({
-      executablePath,
-      env,
-      // Real pages are served over TLS, so this one is treated as a secure context.
-      args: [...ARGUMENTS, `--unsafely-treat-insecure-origin-as-secure=${this.origin.uri}`],
-      pipe: true,
-      defaultViewport: { width: 340, height: 200 },
-      // Otherwise the browser records each request and its body, which would be measured too.
-      networkEnabled: false,
-    });
+  /** The programs that delay the homes' packets. Their CPU time is not that of the browsers. */
+  get processes() {
+    const delayed = this.all.filter(({ home }) => home?.delay);
+    return Object.fromEntries(delayed.map(({ id, home }) => [`delay-${id}`, home.delay.child.pid]));
   }
 
   async open() {
-    const launch = () => this.#launch(CHROMIUM, process.env);
-    if (!this.lines)
-      this.#browsers = await Promise.all(Array.from({ length: BROWSERS }, () => launch()));
+    if (this.lines) return;
+    this.#browsers = await Promise.all(Array.from({ length: BROWSERS }, () => launch(this.origin)));
   }
 
   /**
@@ -85,7 +62,8 @@ export class Viewers {
     viewer.context = await browser.createBrowserContext();
     // With permission for the camera, a page can use every interface, including loopback.
     if (!line) await viewer.context.overridePermissions(this.origin.uri, ["camera", "microphone"]);
-    await viewer.context.setCookie({ name: "viewer", value: id, domain: this.origin.host });
+    const domain = new URL(this.origin.uri).hostname;
+    await viewer.context.setCookie({ name: "viewer", value: id, domain });
     return [viewer, await viewer.context.newPage()];
   }
 
@@ -94,9 +72,8 @@ export class Viewers {
     const joined = Date.now();
     const [viewer, page] = this.#prepared.shift() ?? (await this.#openBrowser());
     Object.assign(viewer, { group, joined });
-    page.on("pageerror", (error) => viewer.errors.push(String(error.message).slice(0, 200)));
-    await page.goto(`${this.origin.uri}/${this.page}`);
-    await page.evaluate((options) => window.watch(options), this.options);
+    await viewer.quota?.limit(this.cores);
+    await startWatching(page, `${this.origin.uri}/${this.page}`, this.options, viewer.errors);
     if (viewer.line?.longTasks) await page.evaluate(blockRegularly);
     viewer.page = page;
     return viewer;
@@ -113,8 +90,8 @@ export class Viewers {
     viewer.home = this.#ready ?? new Home();
     if (!this.#ready) await viewer.home.open(viewer.line);
     if (!viewer.line.isShared) this.#ready = undefined;
-    const env = { ...process.env, CHROMIUM, HOME_PID: viewer.home.pid };
-    viewer.browser = await this.#launch(AT_HOME, env);
+    if (this.cores) viewer.quota = await CpuQuota.create();
+    viewer.browser = await launch(this.origin, viewer);
     return viewer.browser;
   }
 
@@ -151,7 +128,9 @@ export class Viewers {
 
   async close() {
     const ends = this.all.map(async (viewer) => {
+      await viewer.quota?.lift();
       await viewer.browser?.close();
+      await viewer.quota?.remove();
       if (!viewer.left) await viewer.home?.close();
     });
     await this.#ready?.close();

@@ -38,8 +38,8 @@ async function count(entry) {
 }
 
 /**
- * Returns the bytes of all connections since the page was opened, how many connections are open,
- * and when the first one opened.
+ * Returns the bytes of all connections since the page was opened; how many were made, have opened
+ * and are open; and when the first one opened.
  */
 export async function look() {
   await Promise.all(
@@ -54,6 +54,8 @@ export async function look() {
     payloadOut: sum("payloadOut"),
     wireIn: sum("wireIn"),
     wireOut: sum("wireOut"),
+    made: connections.length,
+    opened: opened.length,
     open: connections.filter(({ isOpen }) => isOpen).length,
     firstOpened: opened.length > 0 ? Math.min(...opened) : undefined,
   };

@@ -4,8 +4,8 @@
 // A system's page.js exports `createPlayer(options)`, which returns `{ hls, statistics() }`: the
 // hls.js instance that plays, and the totals `fromPeers` and `toPeers` in bytes. The statistics may
 // have other fields, which are recorded too.
-import { createPlayer } from "system-page";
 import { look as lookAtConnections } from "./connections.js";
+import { createPlayer } from "system-page";
 import { Trace } from "./trace.js";
 
 const TICK_MS = 100;

@@ -13,13 +13,13 @@ const CHANNEL = "compare";
 /** What a new user has: no policy, and viewers decide themselves how much they upload. */
 export const variants = { default: {}, quiet: { policy: "share_when_needed = true" } };
 
-export async function start({ origin, directory, natives }, variant) {
+export async function start({ origin, playlist, directory, natives }, variant) {
   const node = await Orchestrator.create(directory, "127.0.0.1", { programs: PROGRAMS });
   const relay = new Relay();
   await relay.start(origin.host, node.port);
   const policy = join(directory, "policy.toml");
   await writeFile(policy, variants[variant]?.policy ?? "");
-  const token = await node.channel(CHANNEL, origin.playlist, "--policy", policy);
+  const token = await node.channel(CHANNEL, playlist, "--policy", policy);
   const changes = [];
   const watch = new Program(join(PROGRAMS, "espalier"), ["channel", "watch", CHANNEL], {
     env: node.env,
