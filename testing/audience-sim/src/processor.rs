@@ -35,8 +35,6 @@ pub(crate) enum Thread {
     Network,
     /// Runs ICE, DTLS and SCTP.
     WebRtc,
-    /// Runs WebCrypto.
-    Pool,
     /// Decodes and shows the video.
     Media,
     /// Starts the page's process.

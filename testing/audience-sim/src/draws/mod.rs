@@ -1,6 +1,6 @@
 //! Draws a CDN, a stream and some viewers from independent traits, and runs them with and without Espalier.
 //!
-//! The viewers have the real proxy engine and relay engine, and the real planner arranges them. The signer
+//! The viewers have real pages or the engines of native peers, and the real planner arranges them. The signer
 //! is a model around the real archive. [`Property`] lists what must hold for every draw.
 //!
 //! Invariant: both runs of a draw have the same CDN, and viewers who do the same at the same times.
@@ -10,9 +10,11 @@ mod draw;
 mod player;
 mod properties;
 mod run;
+mod sharing;
 mod signer;
 mod stream;
 mod viewer;
+mod violation;
 
 use std::time::Duration;
 
@@ -20,7 +22,7 @@ use espalier_media::Place;
 use espalier_peer_core::{FeedEvent, PeerId};
 
 pub use self::draw::{Act, Ads, Draw, Format, Outage, SecondCdn, Token, Visit};
-pub use self::properties::{Property, Violation};
+pub use self::violation::{Property, Violation};
 use crate::device::{Reply, Request};
 
 /// What a network asks of a draw's servers.

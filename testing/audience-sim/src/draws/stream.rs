@@ -42,6 +42,11 @@ pub(super) enum Variant {
     Ad(u64),
 }
 
+/// Returns the time of a second of the run.
+pub(super) fn second(number: u64) -> Duration {
+    BEGIN.saturating_add(Duration::from_secs(number))
+}
+
 impl Draw {
     /// Returns how many items a segment has.
     pub(super) fn parts(&self) -> u64 {

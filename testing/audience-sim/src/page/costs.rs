@@ -38,17 +38,18 @@ const fn costs(main: (f64, f64), others: (f64, f64)) -> Costs {
 
 /// Espalier's own code in a task. This is the mean of a run of `visits`.
 const CODE: Cost = Cost::new(150.0, 0.0);
-const TIMER: Cost = Cost::new(280.0, 0.0);
-pub(super) const SEND: Costs = costs((25.0, 4.4), (610.0, 130.0));
-pub(super) const RECEIVE: Costs = costs((135.0, 3.0), (465.0, 105.0));
-pub(super) const REQUEST: Costs = costs((1_350.0, 0.0), (4_500.0, 0.0));
-pub(super) const RESPONSE: Costs = costs((0.0, 1.7), (0.0, 2.2));
-const HASH: Costs = costs((130.0, 4.4), (0.0, 1.3));
-const SIGNATURE: Costs = costs((270.0, 0.0), (65.0, 0.0));
+const TIMER: Cost = Cost::new(265.0, 0.0);
+pub(super) const SEND: Costs = costs((40.0, 6.7), (600.0, 134.0));
+pub(super) const RECEIVE: Costs = costs((135.0, 4.2), (475.0, 113.0));
+pub(super) const REQUEST: Costs = costs((1_320.0, 0.0), (4_260.0, 0.0));
+pub(super) const RESPONSE: Costs = costs((0.0, 1.8), (0.0, 2.6));
+/// Chromium runs WebCrypto on the main thread, and answers in a later task.
+const HASH: Cost = Cost::new(115.0, 4.1);
+const SIGNATURE: Cost = Cost::new(250.0, 0.0);
 /// A connection in all, from its construction until it is open.
-const CONNECTION: Costs = costs((3_700.0, 0.0), (17_000.0, 0.0));
+const CONNECTION: Costs = costs((4_200.0, 0.0), (20_000.0, 0.0));
 /// Loading a page and starting its player.
-pub(super) const START: Cost = Cost::new(445_000.0, 0.0);
+pub(super) const START: Cost = Cost::new(500_000.0, 0.0);
 /// The longest task of hls.js, which it has for each segment.
 const SEGMENT: Cost = Cost::new(2_700.0, 0.0);
 /// The share of the main thread that hls.js needs besides.
@@ -90,10 +91,8 @@ pub(super) fn of_output(output: &Output, length: usize) -> Duration {
         Output::Request { .. } => REQUEST.main.of(length),
         Output::Construct => CONNECTION.main.of(0),
         Output::Loaded { .. } => SEGMENT.of(length),
-        Output::Work { kind: WorkKind::Hash, length, .. } => {
-            HASH.main.of(usize::try_from(*length).unwrap_or(0))
-        }
-        Output::Work { kind: WorkKind::Signature, .. } => SIGNATURE.main.of(0),
+        Output::Work { kind: WorkKind::Hash, length, .. } => HASH.of(*length),
+        Output::Work { kind: WorkKind::Signature, .. } => SIGNATURE.of(0),
         Output::Work { .. }
         | Output::Cancel { .. }
         | Output::Connect { .. }
@@ -106,11 +105,9 @@ pub(super) fn of_output(output: &Output, length: usize) -> Duration {
     }
 }
 
-pub(super) fn of_work(kind: WorkKind, length: usize) -> (Thread, Duration) {
+pub(super) fn of_work(kind: WorkKind) -> (Thread, Duration) {
     match kind {
-        WorkKind::Hash => (Thread::Pool, HASH.others.of(length)),
-        WorkKind::Signature => (Thread::Pool, SIGNATURE.others.of(0)),
         WorkKind::Negotiation | WorkKind::Candidate => (Thread::WebRtc, of_connection_step()),
-        WorkKind::Post => (Thread::Main, Duration::ZERO),
+        WorkKind::Hash | WorkKind::Signature | WorkKind::Post => (Thread::Main, Duration::ZERO),
     }
 }

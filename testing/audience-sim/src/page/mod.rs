@@ -178,8 +178,8 @@ impl Network {
         let Some(page) = self.pages.get_mut(&peer) else { return };
         let at = |connection| Endpoint { peer, connection };
         match output {
-            Output::Work { work, kind, length } => {
-                let (thread, cost) = costs::of_work(kind, usize::try_from(length).unwrap_or(0));
+            Output::Work { work, kind, .. } => {
+                let (thread, cost) = costs::of_work(kind);
                 let done =
                     move |network: &mut Network| network.tell_page(peer, Input::Done { work });
                 self.work(peer, thread, cost, Action::new(done));

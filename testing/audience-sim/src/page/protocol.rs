@@ -221,7 +221,7 @@ pub(super) enum Output {
     Work {
         work: u64,
         kind: WorkKind,
-        length: u64,
+        length: usize,
     },
     /// Unless it `is_streamed`, the page wants the body in one piece.
     Request {
