@@ -98,6 +98,7 @@ export default tseslint.config(
         AbortSignal: "readonly",
         DOMException: "readonly",
         ReadableStream: "readonly",
+        Headers: "readonly",
         Request: "readonly",
         Response: "readonly",
       },

@@ -35,6 +35,13 @@ macro_rules! audiences {
     };
 }
 
+/// Selects those of them that have pages.
+macro_rules! pages {
+    () => {
+        "(binary(audience) & test(/^pages::/))"
+    };
+}
+
 /// Selects the upgrade that every run does.
 macro_rules! upgrade {
     () => {
@@ -124,7 +131,7 @@ pub(crate) const SLICES: &[&[Step]] = &[
              Cargo(&["nextest", "run", "--package=espalier-orchestrator", "--status-level=pass", "command_line::"])),
     ],
     &[
-        step("sim: audiences", "simulated audiences", Cargo(tests!(audiences!()))),
+        step("sim: audiences", "simulated audiences", Cargo(tests!(audiences!(), " & not ", pages!()))),
         step("sim: planner", "the planner alone, on very large audiences", Cargo(tests_of!("espalier-testing-planner-sim"))),
     ],
     &[
@@ -248,6 +255,15 @@ pub(crate) const SLICES: &[&[Step]] = &[
         step("sim: draws", "3,000 drawn CDNs, streams and viewers, with Espalier and alone", Cargo(&[
             "run", "--profile=test", "--package=espalier-testing-audience-sim", "--example=draws", "--",
             "--first=1001", "--seeds=3000", "--tolerate=20",
+        ])),
+    ],
+    &[
+        step("sim: pages", "simulated pages, held to what real browsers do", Cargo(tests!(pages!()))),
+    ],
+    &[
+        step("sim: page draws", "150 draws in which most viewers have pages, and the others native peers", Cargo(&[
+            "run", "--profile=test", "--package=espalier-testing-audience-sim", "--example=draws", "--",
+            "--first=1", "--seeds=150", "--pages=80",
         ])),
     ],
     &[

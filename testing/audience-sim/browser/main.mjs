@@ -1,5 +1,6 @@
 // The browser of the audience simulator. It runs one task of one page for each input, and answers with
 // what the page has done. It has no clock, network or randomness of its own.
+import { setImmediate } from "node:timers/promises";
 import { Bundle } from "./bundle.mjs";
 import { Page } from "./page.mjs";
 import { receive, send } from "./pipe.mjs";
@@ -22,7 +23,7 @@ for (let task = receive(); task; task = receive()) {
   current = pages.get(number);
   current.run(task.message, task.bytes);
   // A task ends when its promises have settled.
-  await new Promise(setImmediate);
+  await setImmediate();
   send(...current.takeOutputs());
   if (input.type === "discard") pages.delete(number);
 }

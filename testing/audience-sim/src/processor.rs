@@ -39,6 +39,8 @@ pub(crate) enum Thread {
     Media,
     /// Starts the page's process.
     Browser,
+    /// Delays the packets of all lines, where a program on the same computer does that.
+    Lines,
 }
 
 pub(crate) type ThreadId = (PeerId, Thread);
@@ -69,6 +71,8 @@ pub(crate) struct Processor {
     /// The jobs of the threads that run or wait for a core.
     jobs: BTreeMap<ThreadId, VecDeque<Job>>,
     waiting: VecDeque<ThreadId>,
+    /// Whether it also runs the program that delays the lines.
+    pub(crate) delays_lines: bool,
     /// The time for which its cores have worked.
     pub(crate) busy: Duration,
 }
@@ -86,6 +90,7 @@ impl Network {
             idle_cores: cores,
             jobs: BTreeMap::new(),
             waiting: VecDeque::new(),
+            delays_lines: false,
             busy: Duration::ZERO,
         });
         ProcessorId(self.processors.len() - 1)

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use espalier_peer_core::PeerId;
 
+use super::scenes::{Ingredient, Scene};
 use crate::action::Action;
 use crate::network::Network;
 use crate::processor::{Hardware, Job, ProcessorId, Thread, ThreadId, Work};
@@ -21,11 +22,17 @@ pub(super) struct Machine {
     pub(super) cores: u32,
     /// The share of a core that a browser needs to decode and show the video.
     pub(super) playing: f64,
-    /// The cores that the encoder, the CDN, the node and all other programs take.
+    /// The cores that the encoder, the CDN, the node and the harness take.
     pub(super) others: f64,
 }
 
 impl Machine {
+    pub(super) fn start(&self, scene: &Scene, network: &mut Network) -> ProcessorId {
+        let processor = network.add_processor(Hardware { cores: self.cores, speed: scene.speed });
+        network.processor(processor).delays_lines = scene.has(Ingredient::Jitter);
+        processor
+    }
+
     /// Gives the CPU the other programs' work of one [`FRAME`].
     pub(super) fn load(&self, processor: ProcessorId, network: &mut Network) {
         let threads = [Thread::Main, Thread::Network, Thread::Media];

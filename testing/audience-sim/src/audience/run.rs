@@ -9,7 +9,7 @@ use espalier_orchestrator_core::origin::{OriginEngine, Terms};
 use espalier_orchestrator_core::{CellEvent, Policy, PolicyDraft, TrackIndex, TrackInfo};
 
 use super::figures::Figures;
-use super::hardware::{COMPUTER, FRAME, Machine, PHONE};
+use super::hardware::{COMPUTER, FRAME, PHONE};
 use super::people::{Visit, draw_visits, most_fed};
 use super::scenes::{Ingredient, Scene, bps};
 use super::viewer::{Arrival, Viewer};
@@ -69,13 +69,11 @@ impl Scene {
             return self.with_origin(100_000).run(seed, Delivery::Cdn);
         }
         let mut world = self.world(seed);
-        let hardware =
-            self.machine.map(|Machine { cores, .. }| Hardware { cores, speed: self.speed });
         let mut run = Run {
             scene: *self,
             seed,
             delivery,
-            shared: hardware.map(|hardware| world.network.add_processor(hardware)),
+            shared: self.machine.map(|machine| machine.start(self, &mut world.network)),
             world,
             viewers: Vec::new(),
             offices: BTreeMap::new(),

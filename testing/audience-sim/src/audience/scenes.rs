@@ -264,21 +264,18 @@ pub fn scenes() -> Vec<Scene> {
     };
     let browsers = Scene {
         name: "browsers-hd", seconds: 58, steady: 28, apart: Some(3), round_trip_ms: (1, 1), tcp: Some(Transport::Cubic), pages: 100,
-        with: &[Cookie], machine: Some(Machine { cores: 2, playing: 0.17, others: 0.35 }), ..hd
+        with: &[Cookie], machine: Some(Machine { cores: 2, playing: 0.17, others: 0.24 }), ..hd
     };
-    let browsers_wifi = Scene {
-        name: "browsers-wifi", round_trip_ms: (20, 20), with: &[Cookie, Jitter],
-        machine: Some(Machine { cores: 2, playing: 0.15, others: 0.53 }), ..browsers
-    };
+    let light = Scene { name: "browsers-hd-light", stream_kbit: 3_000, machine: Some(Machine { cores: 2, playing: 0.034, others: 0.13 }), ..browsers };
     vec![
         browsers,
-        browsers_wifi,
-        Scene { name: "browsers-hd-light", stream_kbit: 3_000, machine: Some(Machine { cores: 2, playing: 0.034, others: 0.25 }), ..browsers },
-        Scene { name: "browsers-wifi-light", stream_kbit: 3_000, machine: Some(Machine { cores: 2, playing: 0.034, others: 0.43 }), ..browsers_wifi },
+        light,
+        Scene { name: "browsers-wifi", round_trip_ms: (20, 20), with: &[Cookie, Jitter], ..browsers },
+        Scene { name: "browsers-wifi-light", round_trip_ms: (20, 20), with: &[Cookie, Jitter], ..light },
         Scene {
             name: "visits", seconds: 120, steady: 0, stream_kbit: 800, homes: 8, stay: 60, apart: Some(2), with: &[ShortVisits, Cookie],
             lines: &[(4.0, 30.0), (0.25, 30.0), (1.0, 30.0), (10.0, 30.0), (0.5, 30.0), (2.0, 30.0), (0.25, 30.0), (1.5, 30.0)],
-            machine: Some(Machine { cores: 2, playing: 0.034, others: 0.3 }), ..browsers
+            machine: Some(Machine { cores: 2, playing: 0.034, others: 0.19 }), ..browsers
         },
         Scene { name: "alone-9", seconds: 24, steady: 12, homes: 1, lines: &[(9.0, 9.0)], arrival: 2, ..hd },
         Scene { name: "alone-12", seconds: 24, steady: 12, homes: 1, lines: &[(12.0, 12.0)], arrival: 2, ..hd },

@@ -111,9 +111,10 @@ impl Network {
         connection.in_transit += counted;
         connection.told += counted;
         connection.is_above |= connection.told > connection.threshold;
-        let cost = costs::SEND.others.of(message.len());
+        let length = message.len();
         let write = Action::new(move |network| network.write_message(from, is_ping, message));
-        self.pass_transport(from.peer, OUTWARDS, cost, write);
+        let leave = Action::new(move |network| network.pass_line(from.peer, length, write));
+        self.pass_transport(from.peer, OUTWARDS, costs::SEND.others.of(length), leave);
     }
 
     fn write_message(&mut self, from: Endpoint, is_ping: bool, message: Bytes) {
@@ -154,10 +155,12 @@ impl Network {
         message: Bytes,
     ) {
         let Some(Endpoint { connection, .. }) = self.end_of_flow(to, flow) else { return };
-        let cost = costs::RECEIVE.others.of(message.len());
+        let length = message.len();
+        let cost = costs::RECEIVE.others.of(length);
         let input = Input::Message { connection, is_ping };
         let tell = Action::new(move |network| network.send_to_page(to, input, message));
-        self.pass_transport(to, INWARDS, cost, tell);
+        let arrive = Action::new(move |network| network.pass_transport(to, INWARDS, cost, tell));
+        self.pass_line(to, length, arrive);
     }
 
     /// Returns what waits to be sent. Chromium does not count what SCTP has sent and awaits an acknowledgement for.

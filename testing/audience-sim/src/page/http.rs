@@ -81,10 +81,12 @@ impl Network {
     /// Passes on what has arrived at a page's device.
     pub(super) fn respond(&mut self, peer: PeerId, request: u64, piece: Piece) {
         let Piece { head, body, is_last } = piece;
-        let cost = costs::RESPONSE.others.of(body.len());
+        let length = body.len();
+        let cost = costs::RESPONSE.others.of(length);
         let input = Input::Response { request, head, is_last };
         let tell = Action::new(move |network| network.send_to_page(peer, input, body));
-        self.work(peer, Thread::Network, cost, tell);
+        let arrive = Action::new(move |network| network.work(peer, Thread::Network, cost, tell));
+        self.pass_line(peer, length, arrive);
     }
 }
 

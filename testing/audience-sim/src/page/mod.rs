@@ -121,6 +121,18 @@ impl Network {
         }
     }
 
+    /// Lets some bytes pass a page's line, which takes CPU time if a program delays it.
+    fn pass_line(&mut self, peer: PeerId, length: usize, then: Action) {
+        let processor = self.pages.get(&peer).map(|page| page.processor);
+        match processor.filter(|processor| self.processor(*processor).delays_lines) {
+            Some(processor) => {
+                let work = Work { cost: costs::LINE.of(length), then };
+                self.submit(processor, (PeerId(0), Thread::Lines), Job::Known(work));
+            }
+            None => then.0(self),
+        }
+    }
+
     fn run_task(&mut self, peer: PeerId, input: &Input, bytes: &[u8]) -> Work {
         let now = self.now;
         let nothing = || Work { cost: Duration::ZERO, then: Action::nothing() };

@@ -7,11 +7,9 @@ use std::ops::RangeInclusive;
 use std::thread;
 use std::time::Duration;
 
-use espalier_testing_audience_sim::audience::{Delivery, Figures, Scene, scenes};
+use espalier_testing_audience_sim::audience::{Delivery, Figures, Scene};
 
-fn scene(name: &str) -> Scene {
-    scenes().into_iter().find(|scene| scene.name == name).expect("a scene")
-}
+use crate::scene;
 
 /// Returns the figures with Espalier and those of the control. Checks that Espalier stalls no longer,
 /// and that everybody starts.

@@ -1,0 +1,74 @@
+//! Holds simulated pages to what real browsers do, and lets them meet native peers.
+
+use espalier_testing_audience_sim::FrontEnd;
+use espalier_testing_audience_sim::audience::{Delivery, Figures, Scene};
+
+use crate::scene;
+
+/// Checks the median of three seeds against that of real browsers. `docs/internals/simulators.md` has the commands
+/// that measure them. A change to the engines needs new measurements.
+fn resembles_browsers(scene: Scene, offload: fn(&Figures) -> f64, real: f64, points: f64) {
+    let mut simulated = [1, 2, 3].map(|seed| offload(&scene.run(seed, Delivery::Espalier)));
+    simulated.sort_by(f64::total_cmp);
+    println!("{}: {simulated:.1?} beside {real}", scene.name);
+    assert!((simulated[1] - real).abs() <= points, "{simulated:.1?} instead of {real}");
+}
+
+#[test]
+fn short_visits_with_cpu_time_to_spare() {
+    resembles_browsers(scene("visits").with_homes(6), Figures::total_offload, 63.1, 10.0);
+}
+
+#[test]
+fn short_visits_on_a_full_cpu() {
+    resembles_browsers(scene("visits").with_homes(12), Figures::total_offload, 5.4, 10.0);
+}
+
+#[test]
+fn hd_with_cpu_time_to_spare() {
+    resembles_browsers(scene("browsers-hd-light"), Figures::offload, 74.4, 5.0);
+}
+
+#[test]
+fn hd_on_a_full_cpu() {
+    resembles_browsers(scene("browsers-hd"), Figures::offload, 39.8, 5.0);
+}
+
+#[test]
+fn wifi_with_cpu_time_to_spare() {
+    resembles_browsers(scene("browsers-wifi-light"), Figures::offload, 74.5, 5.0);
+}
+
+#[test]
+fn wifi_on_a_full_cpu() {
+    resembles_browsers(scene("browsers-wifi"), Figures::offload, 14.0, 5.0);
+}
+
+#[test]
+fn a_seed_gives_the_same_run_of_pages_again() {
+    let run = || scene("visits").with_homes(3).run(1, Delivery::Espalier);
+    assert_eq!(run(), run());
+}
+
+#[test]
+fn pages_with_the_script_and_native_peers_form_one_tree() {
+    let mixed = scene("wired").with_homes(4).with_pages(50).with_front_end(FrontEnd::Script);
+    let offload = mixed.run(1, Delivery::Espalier).offload();
+    assert!(offload > 73.0, "{offload}");
+}
+
+#[test]
+fn a_page_and_a_native_peer_open_further_connections_against_loss() {
+    // One connection would carry a quarter of the stream, and save 12 %.
+    let figures = scene("hd-far-lossy").with_homes(2).with_pages(50).run(1, Delivery::Espalier);
+    assert!(figures.offload() > 30.0, "{}", figures.offload());
+}
+
+#[test]
+fn pages_follow_the_waiting_room() {
+    let refusing =
+        scene("budget").with_homes(6).with_origin(15).with_consent(0).with_wider_uplink();
+    let figures = refusing.with_pages(100).run(1, Delivery::Espalier);
+    assert!(figures.waiting() >= 2.0, "{}", figures.waiting());
+    assert!(figures.load() <= 15.0, "{}", figures.load());
+}
