@@ -264,7 +264,7 @@ pub fn scenes() -> Vec<Scene> {
     };
     let browsers = Scene {
         name: "browsers-hd", seconds: 58, steady: 28, apart: Some(3), round_trip_ms: (1, 1), tcp: Some(Transport::Cubic), pages: 100,
-        with: &[Cookie], machine: Some(Machine { cores: 2, playing: 0.17, others: 0.24 }), ..hd
+        with: &[Cookie], machine: Some(Machine { cores: 2, playing: 0.14, others: 0.24 }), ..hd
     };
     let light = Scene { name: "browsers-hd-light", stream_kbit: 3_000, machine: Some(Machine { cores: 2, playing: 0.034, others: 0.13 }), ..browsers };
     vec![

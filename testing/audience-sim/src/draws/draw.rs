@@ -203,6 +203,10 @@ impl Draw {
         self
     }
 
+    pub(super) fn visit_of(&self, user: u64) -> &Visit {
+        &self.visits[usize::try_from(user - 1).expect("invariant: there are few users")]
+    }
+
     /// Drops the traits that the others rule out.
     fn consistent(mut self) -> Self {
         if self.is_recording {

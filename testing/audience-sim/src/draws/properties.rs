@@ -114,6 +114,11 @@ impl Draw {
         let is_foreign =
             |sent: &&Sent| matches!(sent.content.variant, Variant::Ad(user) if user != sent.to);
         let user = outcome.sent.iter().find(is_foreign)?.to;
-        Some(self.violation(&Symptom::ForeignAd, format!("user{user} downloads another's ad")))
+        Some(
+            self.violation(
+                &Symptom::ForeignAd { user },
+                format!("user{user} downloads another's ad"),
+            ),
+        )
     }
 }

@@ -91,7 +91,7 @@ impl Draw {
         };
         let mut plays = BTreeMap::<Content, Vec<Settled>>::new();
         for (user, seen) in outcome.seen.iter().filter(may_share) {
-            let visit = &self.visits[usize::try_from(*user - 1).unwrap_or(0)];
+            let visit = self.visit_of(*user);
             let start = has_company.max(BEGIN + Duration::from_millis(visit.start_ms));
             let settled_at = self.after(start..start, START + self.proofs()).end;
             let is_pages_preview = seen.is_preview && visit.page.is_some();

@@ -28,7 +28,7 @@ pub enum Property {
 pub(super) enum Symptom {
     WrongAnswer,
     Stall { longer: Duration },
-    ForeignAd,
+    ForeignAd { user: u64 },
     Cost { percent: u64 },
     StaleMark,
     Unshared(Unshared),
@@ -49,7 +49,7 @@ impl Symptom {
         match self {
             Self::WrongAnswer => Property::SameAnswers,
             Self::Stall { .. } => Property::NoLater,
-            Self::ForeignAd | Self::Cost { .. } => Property::NoDearer,
+            Self::ForeignAd { .. } | Self::Cost { .. } => Property::NoDearer,
             Self::Unshared(Unshared { is_at_start: true, .. }) => Property::SharingStarts,
             Self::StaleMark | Self::Unshared(_) => Property::SharingComesBack,
         }
@@ -82,7 +82,8 @@ impl Draw {
     /// A kind has the traits that cause it, and a size that it has never exceeded.
     fn known_kind(&self, symptom: &Symptom) -> Option<&'static str> {
         match symptom {
-            Symptom::WrongAnswer | Symptom::ForeignAd => None,
+            Symptom::WrongAnswer => None,
+            Symptom::ForeignAd { user } => self.visit_of(*user).page.map(|_| "page-foreign-ad"),
             Symptom::Stall { longer } => {
                 (self.outage.is_some() && longer.as_secs() < 4).then_some("failing-cdn")
             }
@@ -110,7 +111,8 @@ impl Draw {
             ("broken-chain", self.is_recording),
             ("delayed-signed-urls", self.has_delayed_signed_urls()),
             ("behind-live", (16..=50).contains(&behind.as_secs())),
-            ("late-page", has_page && is_at_start && duration.as_secs() <= 6),
+            ("page-late-start", has_page && is_at_start && duration.as_secs() <= 10),
+            ("page-after-break", has_page && (self.ads.is_some() || self.regional.is_some())),
         ])
     }
 
