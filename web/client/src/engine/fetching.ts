@@ -2,7 +2,7 @@
  * Reads objects from the CDN. Chunks are verified against the object's descriptor. Those that
  * arrive before it are held back until they can be verified.
  */
-import { FETCH_SILENCE, MISMATCHES_LAST } from "../constants/core/engine/fetching.js";
+import { FETCH_SILENCE, MISMATCHES_LAST, RETRY } from "../constants/core/engine/fetching.js";
 import { SILENT_AFTER } from "../constants/core/liveness.js";
 import { MAX_FETCHES, MAX_FETCHES_FOR_CHILDREN } from "../constants/core/scheduler/limits.js";
 import { compareKeys, type ByteRange, type ObjectKey } from "../media/object.js";
@@ -20,8 +20,6 @@ import { reclaim, takeTurn } from "./schedule.js";
 import { CDN, type Reason } from "./scheduler.js";
 import type { Track } from "./track.js";
 import type { FetchUpdate } from "./types.js";
-
-const RETRY = { first: 200, most: 2_000 };
 
 /** Whether there may be another request for an object of this track. */
 export function canFetch(e: RelayEngine, track: number): boolean {
@@ -300,5 +298,6 @@ export const lengthOf = (chunks: readonly Uint8Array[]): number =>
   chunks.reduce((sum, chunk) => sum + chunk.length, 0);
 
 function pause(failures: number): number {
-  return Math.min(RETRY.first * 2 ** Math.min(Math.max(0, failures - 1), 8), RETRY.most);
+  const [first, longest] = RETRY;
+  return Math.min(first * 2 ** Math.min(Math.max(0, failures - 1), 8), longest);
 }

@@ -14,6 +14,9 @@ import {
   MAX_RANGES,
   MAX_REASON,
   MAX_STRIPES,
+  PING,
+  PING_LENGTH,
+  PONG,
   STATEMENT_HEADER_LENGTH,
 } from "../constants/core/frame.js";
 import { MAX_CHANNEL } from "../constants/core/frame/codec.js";
@@ -34,9 +37,6 @@ import {
   type MessageShape,
 } from "../media/protobuf.js";
 import { objectFromWire, objectToWire } from "../media/statement.js";
-
-/** The protocol versions that this implementation supports. */
-export const VERSIONS = { min: 3, max: 3 } as const;
 
 export interface Cursor {
   readonly object: ObjectKey;
@@ -393,14 +393,14 @@ export interface Ping {
 }
 
 export function decodePing(message: Uint8Array): Ping {
-  if (message.length !== 9 || (message[0] !== 16 && message[0] !== 17))
+  if (message.length !== PING_LENGTH || (message[0] !== PING && message[0] !== PONG))
     throw new FrameError("neither a ping nor a pong");
-  return { type: message[0] === 16 ? "ping" : "pong", nonce: viewOf(message).getBigUint64(1) };
+  return { type: message[0] === PING ? "ping" : "pong", nonce: viewOf(message).getBigUint64(1) };
 }
 
 export function encodePing(ping: Ping): Uint8Array<ArrayBuffer> {
-  const message = new Uint8Array(9);
-  message[0] = ping.type === "ping" ? 16 : 17;
+  const message = new Uint8Array(PING_LENGTH);
+  message[0] = ping.type === "ping" ? PING : PONG;
   viewOf(message).setBigUint64(1, ping.nonce);
   return message;
 }

@@ -1,5 +1,6 @@
 /** Opens, monitors and closes the links to neighbours. */
-import { MAX_OUTBOX, OPEN_TIMEOUT } from "../constants/core/engine/links.js";
+import { MAX_OUTBOX, OPEN_TIMEOUT, RETRY } from "../constants/core/engine/links.js";
+import { VERSIONS } from "../constants/core/frame.js";
 import { DEAD_AFTER, PING_AGAIN_AFTER, SILENT_AFTER } from "../constants/core/liveness.js";
 import { REPLANNING, SEPARATION } from "../constants/core/timing.js";
 import { renewFetches } from "./fetching.js";
@@ -8,7 +9,6 @@ import {
   encodeFrame,
   encodePing,
   FrameError,
-  VERSIONS,
   type Frame,
   type Hello,
 } from "./frame.js";
@@ -18,8 +18,6 @@ import type { RelayEngine } from "./relay_engine.js";
 import { sendStatement } from "./serving.js";
 import { inOrder, type LinkSide, type LinkState } from "./types.js";
 import { timed } from "./uplink.js";
-
-const RETRY = { first: 1_000, most: 8_000 };
 
 export function syncLinks(e: RelayEngine): void {
   const wanted = wantedLinks(e);
@@ -136,7 +134,7 @@ export function offerAgain(e: RelayEngine): void {
   for (const [peer, link] of inOrder(e.links)) {
     if (link.side !== "offer" || link.attempts === 0) continue;
     e.commands.push({ type: "disconnect", peer });
-    link.reset({ until: e.now + RETRY.first }, e.now);
+    link.reset({ until: e.now + RETRY[0] }, e.now);
   }
 }
 
@@ -155,8 +153,8 @@ export function onLinkUp(e: RelayEngine, peer: string): void {
   const { peer: self, channel } = e.config;
   send(e, peer, {
     type: "hello",
-    minVersion: VERSIONS.min,
-    maxVersion: VERSIONS.max,
+    minVersion: VERSIONS[0],
+    maxVersion: VERSIONS[1],
     peer: self,
     channel,
   });
@@ -200,7 +198,7 @@ function retryLink(e: RelayEngine, peer: string): void {
   forgetLink(e, peer);
   const link = e.links.get(peer);
   if (!link) return;
-  const pause = Math.min(RETRY.first * 2 ** Math.min(link.attempts, 8), RETRY.most);
+  const pause = Math.min(RETRY[0] * 2 ** Math.min(link.attempts, 8), RETRY[1]);
   link.attempts += 1;
   if (link.side === "offer") {
     link.reset({ until: e.now + pause }, e.now);
@@ -224,7 +222,7 @@ export function reportLink(e: RelayEngine, peer: string, state: LinkState, detai
 }
 
 export function onHello(e: RelayEngine, peer: string, hello: Hello): void {
-  const overlap = hello.minVersion <= VERSIONS.max && hello.maxVersion >= VERSIONS.min;
+  const overlap = hello.minVersion <= VERSIONS[1] && hello.maxVersion >= VERSIONS[0];
   const link = e.links.get(peer);
   if (hello.peer !== peer || hello.channel !== e.config.channel) {
     failLink(e, peer, "invalid", "its Hello names another peer or channel");

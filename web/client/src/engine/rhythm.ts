@@ -2,10 +2,7 @@
  * Learns when the next statement about a track is due, as `peer/core/src/rhythm.rs` describes. If a
  * CDN caches the playlist for long, several statements arrive together after a long pause.
  */
-
-/** The shortest and the longest time in which a statement is due, in ms. */
-const SHORTEST = 100;
-const LONGEST = 30_000;
+import { LIMITS } from "../constants/core/rhythm.js";
 
 export class Rhythm {
   #newest: { readonly at: number; readonly duration: number } | undefined;
@@ -23,7 +20,7 @@ export class Rhythm {
   get due(): number | undefined {
     if (!this.#newest) return undefined;
     const { at, duration } = this.#newest;
-    const usual = Math.min(...this.#pauses, LONGEST);
-    return at + Math.max(SHORTEST, usual > duration * 1.5 ? usual : duration);
+    const usual = Math.min(...this.#pauses, LIMITS[1]);
+    return at + Math.max(LIMITS[0], usual > duration * 1.5 ? usual : duration);
   }
 }

@@ -4,7 +4,7 @@
  *
  * Invariant: a slow child does not delay the others.
  */
-import { MAX_FRAMES, RATED } from "../constants/core/engine/serving.js";
+import { MAX_FRAMES, RATED, RESERVES } from "../constants/core/engine/serving.js";
 import { DATA_HEADER_LENGTH } from "../constants/core/frame.js";
 import { CHUNK_SIZE } from "../constants/media/limits.js";
 import { isInParts } from "../media/object.js";
@@ -17,10 +17,6 @@ import type { RelayEngine } from "./relay_engine.js";
 import { newestRead } from "./reports.js";
 import type { Track } from "./track.js";
 import { inOrder } from "./types.js";
-
-/** The bytes of a link's limit that data and statements must leave free for more urgent frames. */
-const RESERVE_OF_DATA = 8 << 10;
-const RESERVE_OF_STATEMENTS = 4 << 10;
 
 /**
  * Tells the uplink what one child of the tracks without stripes needs.
@@ -155,7 +151,7 @@ export function serves(e: RelayEngine, peer: string): boolean {
 }
 
 function hasDataFor(e: RelayEngine, peer: string): boolean {
-  const limit = Math.min(e.config.linkLimitBytes - RESERVE_OF_DATA, e.uplink.mostInFlight);
+  const limit = Math.min(e.config.linkLimitBytes - RESERVES[0], e.uplink.mostInFlight);
   for (;;) {
     const link = e.links.get(peer);
     if (!link) return false;
@@ -217,7 +213,7 @@ function isBehindOnStatements(e: RelayEngine, peer: string): boolean {
 
 /** Sends the statements that arrived since a child subscribed, while the link has room. */
 function sendStatements(e: RelayEngine, peer: string): void {
-  const limit = e.config.linkLimitBytes - RESERVE_OF_STATEMENTS;
+  const limit = e.config.linkLimitBytes - RESERVES[1];
   const link = e.links.get(peer);
   if (!link || !serves(e, peer)) return;
   for (const cursor of link.downstream.statements) {
@@ -238,7 +234,7 @@ function sendStatements(e: RelayEngine, peer: string): void {
  * The first one must have room on the link.
  */
 function sendEarlierStatements(e: RelayEngine, peer: string): void {
-  const limit = e.config.linkLimitBytes - RESERVE_OF_DATA;
+  const limit = e.config.linkLimitBytes - RESERVES[0];
   const link = e.links.get(peer);
   if (!link) return;
   let sent = 0;

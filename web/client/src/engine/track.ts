@@ -1,6 +1,6 @@
 /** A track that this peer receives. */
 import { SILENT_AFTER } from "../constants/core/liveness.js";
-import { DEFAULT_TARGET, HANDOVER, PARTS_GRACE } from "../constants/core/track.js";
+import { DEFAULT_TARGET, HANDOVER, PARTS_GRACE, TARGETS_BEHIND } from "../constants/core/track.js";
 import { PARTS } from "../constants/model/ids.js";
 import { compareKeys, isInParts, type ObjectKey } from "../media/object.js";
 import type { Place } from "../media/place.js";
@@ -146,7 +146,7 @@ export class Track {
     const said = Number(/PART-HOLD-BACK=([\d.]+)/.exec(this.trackHeader?.lines.join() ?? "")?.[1]);
     return said && this.isInParts
       ? Math.max(said * 1_000, this.target * 2, this.leastHoldBack)
-      : this.target * 3;
+      : this.target * TARGETS_BEHIND;
   }
 
   /** How long players can wait for a segment or part after it was listed, in ms. */

@@ -32,15 +32,15 @@ import {
   TARGET,
 } from "../constants/core/uplink.js";
 import { PRECISION } from "../constants/core/uplink/noise.js";
-import { TIMED } from "../constants/core/uplink/nonce.js";
+import { TICK, TIMED } from "../constants/core/uplink/nonce.js";
+import { MEMORY } from "../constants/core/uplink/throughput.js";
 import { TOLERANCE } from "../constants/core/uplink/unanswered.js";
 import { CHUNK_SIZE } from "../constants/media/limits.js";
 import { TokenBucket } from "./pacer.js";
 import { Windowed } from "./windowed.js";
 
-/** The same where timers fire once a second, so that mostly the answers to pings let it send. */
+/** {@link AT_ONCE} where timers fire once a second, so that mostly the answers to pings let it send. */
 const AT_ONCE_THROTTLED = 100;
-const MEAN_OVER = 20_000;
 
 interface Probe {
   readonly number: number;
@@ -157,7 +157,7 @@ export class Uplink {
     const best = this.#best.best ?? this.#rate;
     const isAtLimit = this.isLimited && best === this.#offer;
     const { bytes, time } = this.#throughput;
-    const mean = time < MEAN_OVER / 20 ? best : (bytes * 8_400) / time;
+    const mean = time < MEMORY / 20 ? best : (bytes * 8_400) / time;
     const spare = Math.min(Math.floor(Math.max(mean, best / 2)), Math.floor(best / 8) * 7);
     return this.#hasQueued && !isAtLimit ? spare : best;
   }
@@ -247,8 +247,8 @@ export class Uplink {
     const mean = this.#throughput;
     if (pause > 0 && !(this.#isHeld && pause < SILENT_AFTER)) return;
     const total = mean.time + pause;
-    mean.bytes = Math.floor(((mean.bytes + bytes) * MEAN_OVER) / Math.max(total, MEAN_OVER));
-    mean.time = Math.min(total, MEAN_OVER);
+    mean.bytes = Math.floor(((mean.bytes + bytes) * MEMORY) / Math.max(total, MEMORY));
+    mean.time = Math.min(total, MEMORY);
   }
 
   /** Returns whether a neighbour should be pinged before the next message. */
@@ -436,7 +436,7 @@ function noteWay(nonce: bigint, sent: number, shortest: Windowed, now: number): 
   const [time] = halves(nonce);
   const way = (time - clock(sent)) | 0;
   shortest.note(way, now);
-  return (way - (shortest.best ?? way)) / TICKS;
+  return (way - (shortest.best ?? way)) / ticksPerMs;
 }
 
 /** Whether an answer says that its sender reads from the CDN. */
@@ -448,8 +448,8 @@ const isLong = (wait: number): boolean =>
 /** Returns `pace` for each {@link TARGET} in this time. */
 const part = (ms: number, pace: number): number => Math.floor((ms * pace) / TARGET);
 
-/** The clock in answers counts tenths of a millisecond. */
-const TICKS = 10;
+/** Unlike a tick, this is a whole number, so whole milliseconds are converted exactly. */
+const ticksPerMs = 1 / TICK;
 
 const join = (first: number, second: number): bigint => (BigInt(first) << 32n) | BigInt(second);
 const halves = (nonce: bigint): [number, number] => [
@@ -458,6 +458,6 @@ const halves = (nonce: bigint): [number, number] => [
 ];
 
 /** Returns a time on this viewer's clock. It begins again after five days. */
-const clock = (now: number): number => Math.floor(now * TICKS) >>> 0;
+const clock = (now: number): number => Math.floor(now * ticksPerMs) >>> 0;
 
 const wireCost = (length: number): number => length + Math.floor(length / 12);

@@ -2,10 +2,9 @@
  * Numbers the frames of a link that has several connections, and restores their order. It does the
  * same as `peer/core/src/bundle.rs`.
  */
-import { NUMBERED } from "../constants/core/bundle.js";
+import { MAX_EARLY, NUMBERED } from "../constants/core/bundle.js";
 
 const PREFIX = 5;
-const MAX_EARLY = { frames: 8_192, bytes: 16 << 20 };
 
 export class Bundle {
   sent = 0;
@@ -38,8 +37,6 @@ export class Bundle {
       this.#earlyBytes -= next.length;
       ready.push(next);
     }
-    return early.size <= MAX_EARLY.frames && this.#earlyBytes <= MAX_EARLY.bytes
-      ? ready
-      : undefined;
+    return early.size <= MAX_EARLY[0] && this.#earlyBytes <= MAX_EARLY[1] ? ready : undefined;
   }
 }

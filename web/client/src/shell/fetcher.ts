@@ -4,6 +4,7 @@
  * that fails goes to the next one.
  */
 import { throwIfAborted } from "../compat/signals.js";
+import { AVOIDED_FOR } from "../constants/agent/cdn/client.js";
 import { PARTS } from "../constants/model/ids.js";
 import type { FetchUpdate } from "../engine/types.js";
 import { elsewhere } from "../media/backups.js";
@@ -13,8 +14,6 @@ import { RetryLimiter, serverOf, type Outcome } from "./retry-limiter.js";
 
 /** Shorter bodies, in bytes, are not used to measure the rate, because latency dominates them. */
 const TELLING_BODY = 64 * 1024;
-/** How long a CDN that has failed is asked after the others, in ms. */
-const AVOIDED_FOR = 30_000;
 
 export class Fetcher {
   /** The channel's tracks. */

@@ -2,6 +2,7 @@
  * Calls to a node: gRPC-Web over `fetch`, in binary. Connect's clients would do the same, and also
  * speak JSON, which is not needed here.
  */
+import { MAX_MESSAGE } from "../constants/agent/session/attachment.js";
 import {
   fromBinary,
   toBinary,
@@ -12,8 +13,6 @@ import {
 
 const COMPRESSED = 1;
 const TRAILERS = 128;
-/** The longest message to accept from a node, in bytes. Statements are the longest ones. */
-const MAX_MESSAGE = 4 << 20;
 
 /** The status codes of gRPC that change what a viewer does. */
 export const Status = {

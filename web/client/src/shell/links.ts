@@ -5,6 +5,8 @@
  * tells attempts to connect apart: offers carry a number, and answers and candidates with
  * another number are dropped.
  */
+import { MAX_WAITING, SIGNAL_LIFETIME } from "../constants/agent/links.js";
+import { MAX_CONNECTIONS } from "../constants/core/bundle.js";
 import type { Event, LinkSide } from "../engine/types.js";
 import type * as v1 from "../gen/espalier/v1/peer_pb.js";
 import type { MessageInitShape } from "../media/protobuf.js";
@@ -12,11 +14,8 @@ import { Backlog, unread, type Reading } from "./backlog.js";
 import { Bundle } from "./bundle.js";
 import { Connection } from "./connection.js";
 
-/** How long to keep a signal from a peer that the engine has not asked to connect to yet, in ms. */
-const SIGNAL_LIFETIME = 5_000;
-const MAX_WAITING = 256;
 /** The places of a link's connections after the first one. */
-const FURTHER = [1, 2, 3];
+const furtherPlaces = [...Array(MAX_CONNECTIONS).keys()].slice(1);
 
 interface Slot {
   readonly peer: string;
@@ -64,7 +63,7 @@ export class Links {
     const slot = this.#slots.get(peer);
     const first = slot?.connections[0];
     if (!slot || !first?.isOpen) return;
-    for (const place of FURTHER)
+    for (const place of furtherPlaces)
       if (!slot.connections[place])
         this.#open(slot, place, further(first, place, this.self < peer));
   }
@@ -164,7 +163,7 @@ export class Links {
       if (wins || slot.side === "await") this.#open(slot, 0, signal.attempt, sdp);
       return;
     }
-    const place = FURTHER.find((one) => further(first, one, wins) === signal.attempt);
+    const place = furtherPlaces.find((one) => further(first, one, wins) === signal.attempt);
     if (place === undefined) {
       // The other side has dropped this link. Keep its offer for the new link.
       this.#waiting.push({ until: performance.now() + SIGNAL_LIFETIME, signal });
@@ -217,7 +216,7 @@ const randomAttempt = (): bigint =>
 
 /** Returns the attempt with which a peer offers a further connection. */
 const further = (first: Connection, place: number, hasLowerId: boolean): bigint =>
-  BigInt.asUintN(64, first.attempt + BigInt(hasLowerId ? place : place + FURTHER.length));
+  BigInt.asUintN(64, first.attempt + BigInt(hasLowerId ? place : place + furtherPlaces.length));
 
 const buffered = ({ connections, queue }: Slot): number =>
   connections.reduce((sum, one) => sum + (one?.buffered ?? 0), 0) +

@@ -5,14 +5,13 @@
  * sent before the time that the server has named in `Retry-After`.
  */
 import { throwIfAborted } from "../compat/signals.js";
+import {
+  FIRST_WAIT,
+  LONGEST_ASKED,
+  LONGEST_WAIT,
+  URGENT_WAIT,
+} from "../constants/agent/retry_limiter.js";
 import { Backoff } from "./backoff.js";
-
-/** The delays before jitter, in ms. They are those of hls.js. */
-const FIRST_WAIT = 2_000;
-const LONGEST_WAIT = 8_000;
-const URGENT_WAIT = 1_000;
-/** The longest wait that a server can ask for, in ms. */
-const LONGEST_ASKED = 60_000;
 
 interface Failing {
   readonly backoff: Backoff;

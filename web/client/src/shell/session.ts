@@ -6,6 +6,7 @@
  */
 import { lastOf } from "../compat/arrays.js";
 import { throwIfAborted, timeout } from "../compat/signals.js";
+import { RENEWED_AFTER } from "../constants/agent/session.js";
 import type { Generation, HeldEdge, Role } from "../engine/types.js";
 import {
   PeerService,
@@ -34,11 +35,6 @@ const MAX_WAITING = 1_024;
  */
 const ANSWER_MS = 5_000;
 const WELCOME_MS = 8_000;
-/**
- * Proxies end streams after some time. A session that has lasted this long counts as lost only if
- * the next attempt fails too.
- */
-const RENEWED_AFTER_MS = 10_000;
 const SILENCE = "the node does not answer";
 const AGENT = "espalier-client/0.7.0";
 
@@ -147,7 +143,7 @@ export class Session {
         this.events.turnedAway(problem);
         return;
       }
-      const isRenewed = Date.now() - opened >= RENEWED_AFTER_MS;
+      const isRenewed = Date.now() - opened >= RENEWED_AFTER;
       if (!isRenewed) this.events.state(problem);
       const turn = this.#endpoints.indexOf(this.endpoint) + 1;
       this.endpoint = this.#preferred.pop() ?? this.#endpoints[turn % this.#endpoints.length] ?? "";

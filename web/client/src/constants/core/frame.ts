@@ -1,6 +1,9 @@
 // Generated from peer/core/src/frame/mod.rs. Durations are in ms.
 // ESPALIER_GENERATE=write cargo nextest run -p xtask constants
 
+/** The lowest and the highest protocol version that this implementation supports. */
+export const VERSIONS = [3, 3] as const;
+
 /** The maximum length of a frame in bytes: a whole chunk and its header. */
 export const MAX_FRAME = 61472;
 
@@ -21,3 +24,10 @@ export const MAX_STRIPES = 16;
 
 /** The maximum length of the reason in a BYE, in bytes. */
 export const MAX_REASON = 256;
+
+/** The length of a ping or a pong in bytes, including the kind byte. */
+export const PING_LENGTH = 9;
+
+export const PING = 16;
+
+export const PONG = 17;

@@ -1,6 +1,9 @@
 // Generated from peer/core/src/track.rs. Durations are in ms.
 // ESPALIER_GENERATE=write cargo nextest run -p xtask constants
 
+/** The number of target durations between a player and the live edge. */
+export const TARGETS_BEHIND = 3;
+
 /** The target duration that applies until a header defines it. */
 export const DEFAULT_TARGET = 4000;
 

@@ -7,5 +7,8 @@
  */
 export const FETCH_SILENCE = 3000;
 
+/** The first and the longest pause after a failed request. The pause doubles with each failure. */
+export const RETRY = [200, 2000] as const;
+
 /** How long further mismatches are expected after one, as with two encoders behind one CDN. */
 export const MISMATCHES_LAST = 60000;

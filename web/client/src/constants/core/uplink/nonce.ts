@@ -3,3 +3,6 @@
 
 /** The first half of a nonce that asks for the time of arrival. */
 export const TIMED = 1953066341;
+
+/** The unit of the clock in answers. */
+export const TICK = 0.1;
