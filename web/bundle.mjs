@@ -65,6 +65,13 @@ const apart = {
   },
 };
 
+/** Options for terser. Comparisons compress better with their constants where the source has them. */
+export const SMALLEST = {
+  ecma: 2016,
+  safari10: true,
+  compress: { passes: 2, lhs_constants: false },
+};
+
 /** Removes the methods for types that `Scalar` in `client/src/media/protobuf.ts` does not allow. */
 export const onlyOurScalars = patch(/binary-encoding\.js$/, [
   /^ {4}(float|double|s?fixed\d+|sint\d+)\([^]*?^ {4}\}/gm,
@@ -99,8 +106,7 @@ async function bundled(entry, outfile, plugins) {
   );
   const small = await minify(code, {
     module: true,
-    ecma: 2016,
-    safari10: true,
+    ...SMALLEST,
     sourceMap: { content: map, includeSources: true },
   });
   const name = basename(outfile);

@@ -1,7 +1,7 @@
 // Builds the player page into dist/.
 import { minify } from "terser";
 import { LOADS_ANYWHERE, PLAYER_PAGE, inject } from "../browsers.mjs";
-import { SOURCES, onlyOurScalars, withoutNobleMessages } from "../bundle.mjs";
+import { SMALLEST, SOURCES, onlyOurScalars, withoutNobleMessages } from "../bundle.mjs";
 import { OF_SCRIPT, internalMembers } from "../mangled.mjs";
 import { page } from "../page.mjs";
 
@@ -54,7 +54,7 @@ await page(import.meta.dirname, [
     minify: true,
     mangleProps: await internalMembers(OF_SCRIPT),
     finish: async (code) =>
-      (await minify(code, { ecma: 2016, safari10: true, compress: { passes: 2 } })).code,
+      (await minify(code, SMALLEST)).code,
   },
   {
     entryPoints: {
