@@ -10,7 +10,7 @@ export default tseslint.config(
   {
     // The engines are pure, so that recorded cases and virtual time can drive them.
     files: [
-      "client/src/engine/*.ts",
+      "client/src/engine/**/*.ts",
       "client/src/players/{proxy_engine,delivery,demand,matcher,rate,reception,samples,time_shift,tracks,urls}.ts",
       "client/src/membership/*.ts",
     ],
@@ -25,6 +25,11 @@ export default tseslint.config(
         "setTimeout",
       ],
     },
+  },
+  {
+    // The scheduler decides from a `Situation` alone.
+    files: ["client/src/engine/scheduler/*.ts"],
+    rules: { "no-restricted-imports": ["error", { patterns: ["**/relay_engine.js"] }] },
   },
   {
     // The relay engine may change freely only if no public type is made of its types.

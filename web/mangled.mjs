@@ -11,7 +11,7 @@ export const OF_SCRIPT = ["AnyPlayer", "AskedViewer", "Viewer", "Volunteer"];
 const OF_SCENES = ["hasSession"];
 /** The files whose types reach neither a page nor a worker nor a node: those of the engines. */
 const INTERNAL_TYPES =
-  "(engine.(?!types)|membership.|players.(?!figures|lookup|meter|urls))\\w+\\.ts$";
+  "(engine.(?!types)(scheduler.)?|membership.|players.(?!figures|lookup|meter|urls))\\w+\\.ts$";
 
 async function textsIn(folder, pattern) {
   const root = resolve(import.meta.dirname, folder);

@@ -3,7 +3,7 @@ import { MAX_OBJECT_LEN } from "../constants/media/limits.js";
 import { chunkSize, type ByteRange, type ObjectKey, type ObjectKind } from "../media/object.js";
 import type { Descriptor } from "../media/statement.js";
 import { TokenBucket } from "./pacer.js";
-import type { Reason } from "./scheduler.js";
+import type { Reason } from "./scheduler/choice.js";
 import type { CdnLease } from "./types.js";
 
 export interface Fetch {

@@ -4,7 +4,6 @@
  */
 import { FETCH_SILENCE, MISMATCHES_LAST, RETRY } from "../constants/core/engine/fetching.js";
 import { SILENT_AFTER } from "../constants/core/liveness.js";
-import { MAX_FETCHES, MAX_FETCHES_FOR_CHILDREN } from "../constants/core/scheduler/limits.js";
 import { compareKeys, type ByteRange, type ObjectKey } from "../media/object.js";
 import { chunkFault, resourceRange } from "../media/statement.js";
 import { Body } from "./cdn.js";
@@ -12,21 +11,23 @@ import type { ChunkRun } from "./frame.js";
 import { whenHashed } from "./hashing.js";
 import { hasLiveLink } from "./links.js";
 import { comesInParts } from "./parts.js";
-import { giveUp, isNeeded } from "./player.js";
+import { giveUp } from "./player.js";
 import { accept } from "./receive.js";
 import type { RelayEngine } from "./relay_engine.js";
 import { chunksOf, type RingObject } from "./ring_object.js";
-import { reclaim, takeTurn } from "./schedule.js";
-import { CDN, type Reason } from "./scheduler.js";
+import { reclaim } from "./schedule.js";
+import { isNeeded } from "./scheduler/cdn.js";
+import { CDN, type Reason } from "./scheduler/choice.js";
+import { delaysEarlier, hasFreeRequest } from "./scheduler/limits.js";
+import { earlierDownloads, interest } from "./situation.js";
 import type { Track } from "./track.js";
 import type { FetchUpdate } from "./types.js";
 
 /** Whether there may be another request for an object of this track. */
 export function canFetch(e: RelayEngine, track: number): boolean {
-  if (e.fetches.size >= MAX_FETCHES) return false;
-  if (!e.partsOf(track)) return true;
-  const forChildren = [...e.fetches.values()].filter(({ object }) => e.partsOf(object.track));
-  return forChildren.length < MAX_FETCHES_FOR_CHILDREN;
+  const forChildren =
+    e.partsOf(track) && [...e.fetches.values()].filter(({ object }) => e.partsOf(object.track));
+  return hasFreeRequest(e.fetches.size, forChildren?.length);
 }
 
 export function fetchChunks(
@@ -71,7 +72,8 @@ export function onAnnounce(
   range: ByteRange | undefined,
 ): void {
   const track = e.trackOf(key.track);
-  if (!track || track.shift || !isNeeded(e, track, key) || e.now < track.mismatchesUntil) return;
+  if (!track || track.shift || !isNeeded(interest(e, track, key)) || e.now < track.mismatchesUntil)
+    return;
   const known = e.ring.get(key) ?? track.unsigned.get(key);
   const behind = track.start !== undefined && compareKeys(key, track.start) < 0;
   // Only a peer that reads all stripes from the CDN does this. The chunks of a single stripe cannot
@@ -80,7 +82,8 @@ export function onAnnounce(
   // The scheduler lets a root without children try its neighbours first.
   const isAlone = e.mesh.suppliers.length === 0 && track.stripes.every((it) => !it.assigned.parent);
   const reads = e.mesh.cdn !== "closed" && (isAlone || track.forwards || track.isInParts);
-  if (!reads || !takeTurn(e, track, key)) return;
+  if (!reads || delaysEarlier(earlierDownloads(e, track, key), track.isInParts, track.margin))
+    return;
   const id = fetch(e, key, uri, range, Body.whole(key.kind, range));
   track.unsigned.set(key, { chunks: [], fetch: id });
 }

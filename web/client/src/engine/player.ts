@@ -2,10 +2,11 @@
 import { MAX_FAILURES, UNLISTED_AFTER } from "../constants/core/engine/player.js";
 import { compareKeys, isPlayed, sameKey, type ObjectKey } from "../media/object.js";
 import { initOf } from "../media/statement.js";
-import { timeLeft } from "./estimates.js";
 import type { RelayEngine } from "./relay_engine.js";
 import type { RingObject } from "./ring_object.js";
 import { reclaim } from "./schedule.js";
+import { isNeeded } from "./scheduler/cdn.js";
+import { interest, timeLeft } from "./situation.js";
 import { begin } from "./statements.js";
 import type { Track } from "./track.js";
 
@@ -64,23 +65,6 @@ function startWithPlayer(e: RelayEngine, track: Track, key: ObjectKey): RingObje
     .filter((it) => isPlayed(it.key) && track.isWanted(it.key) && compareKeys(it.key, start) < 0);
 }
 
-/** Whether an object is worth a request to the CDN. */
-export function isNeeded(e: RelayEngine, track: Track, key: ObjectKey): boolean {
-  const isAskedFor = e.ring.get(key)?.isAskedFor ?? false;
-  return (
-    !e.hasPlayer ||
-    track.forwards ||
-    (track.isServed && (track.isInParts || !track.isRoot || e.mesh.cdn === "seed")) ||
-    isAskedFor
-  );
-}
-
-/** Whether the CDN's bytes may differ again, so that the player would download them a second time. */
-export function leavesToPlayer(e: RelayEngine, track: Track, object: RingObject): boolean {
-  const feeds = track.stripes.some((it) => it.isRoot && it.forwards);
-  return e.hasPlayer && e.now < track.mismatchesUntil && !object.holdsAny && !feeds;
-}
-
 /** Gives up an unlisted object that nobody delivers, or an overdue one that the player has skipped. */
 export function dropIfHopeless(e: RelayEngine, track: Track, object: RingObject): void {
   const { key, failedFetches } = object;
@@ -93,7 +77,7 @@ export function dropIfHopeless(e: RelayEngine, track: Track, object: RingObject)
     timeLeft(e, track, key) === 0;
   const isPassed = compareKeys(track.asked ?? key, key) > 0 && failedFetches < MAX_FAILURES;
   const isSkipped = isPassed && isPlayed(key) && !object.isAskedFor;
-  const needed = isNeeded(e, track, key) || e.isShifted;
+  const needed = isNeeded(interest(e, track, key)) || e.isShifted;
   // A child that arrives later must not make a root fetch all that its player has left out.
   if (isGone || isSkipped || (!needed && (isOld || track.isRoot))) {
     e.counters.objectsMissed += Number(needed);
@@ -119,7 +103,7 @@ export function play(e: RelayEngine, track: Track): void {
   const at = track.playout.position(e.now) ?? -Infinity;
   const missing = e.ring
     .wantedOf(track.index)
-    .filter((key) => isPlayed(key) && isNeeded(e, track, key))
+    .filter((key) => isPlayed(key) && isNeeded(interest(e, track, key)))
     .map((key) => e.ring.get(key))
     .filter((it) => it && (it.isAskedFor || compareKeys(track.asked ?? it.key, it.key) <= 0))
     .find((it) => it && it.position + it.descriptor.durationMs > at);

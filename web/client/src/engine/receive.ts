@@ -15,7 +15,7 @@ import type { RelayEngine } from "./relay_engine.js";
 import { judgeParents } from "./reports.js";
 import { OPEN, PUSHED, type RingObject } from "./ring_object.js";
 import { reclaim } from "./schedule.js";
-import { CDN } from "./scheduler.js";
+import { CDN } from "./scheduler/choice.js";
 import { onStatement, startAt } from "./statements.js";
 import type { Track } from "./track.js";
 

@@ -20,7 +20,10 @@ export const PUSHED = -1;
 export const OPEN = 0;
 
 /** The bitmap of a neighbour's last HAVE. */
-type Offer = Uint8Array | "sought" | "refused";
+export type Offer = Uint8Array | "sought" | "refused";
+
+export const isOffered = (offer: Offer, chunk: number): boolean =>
+  typeof offer === "object" && ((offer[chunk >> 3] ?? 0) & (1 << (chunk % 8))) > 0;
 
 export class RingObject {
   readonly #chunks: (Uint8Array | undefined)[];
@@ -107,17 +110,6 @@ export class RingObject {
   fetchOf(chunk: number): number {
     const claim = this.claims[chunk];
     return typeof claim === "number" ? Math.max(claim, 0) : 0;
-  }
-
-  isOfferedBy(peer: string, chunk: number): boolean {
-    const offer = this.offers.get(peer);
-    if (typeof offer !== "object") return false;
-    return ((offer[chunk >> 3] ?? 0) & (1 << (chunk % 8))) > 0;
-  }
-
-  /** Whether a neighbour has said that it does not have a chunk yet. */
-  isLackedBy(peer: string, chunk: number): boolean {
-    return typeof this.offers.get(peer) === "object" && !this.isOfferedBy(peer, chunk);
   }
 
   /** Frees the missing chunks with this claim for other sources. */

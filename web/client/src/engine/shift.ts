@@ -19,7 +19,7 @@ import { giveUp } from "./player.js";
 import { accept } from "./receive.js";
 import type { RelayEngine } from "./relay_engine.js";
 import type { RingObject } from "./ring_object.js";
-import { CDN } from "./scheduler.js";
+import { CDN } from "./scheduler/choice.js";
 import { begin, clearSpare, list } from "./statements.js";
 import { Track } from "./track.js";
 

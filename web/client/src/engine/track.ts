@@ -143,8 +143,9 @@ export class Track {
    * this distance.
    */
   get holdBack(): number {
-    const said = Number(/PART-HOLD-BACK=([\d.]+)/.exec(this.trackHeader?.lines.join() ?? "")?.[1]);
-    return said && this.isInParts
+    const lines = this.isInParts && this.trackHeader?.lines;
+    const said = lines && Number(/PART-HOLD-BACK=([\d.]+)/.exec(lines.join())?.[1]);
+    return said
       ? Math.max(said * 1_000, this.target * 2, this.leastHoldBack)
       : this.target * TARGETS_BEHIND;
   }
@@ -185,7 +186,7 @@ export class Track {
   }
 
   isHadFrom(peer: string): boolean {
-    return this.stripes.some((stripe) => stripe.peers().includes(peer));
+    return this.stripes.some((stripe) => stripe.parent === peer || stripe.assigned.parent === peer);
   }
 
   /** Whether an object is still in the origin's playlist; undefined if that is not known. */

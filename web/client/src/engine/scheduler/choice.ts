@@ -10,14 +10,14 @@ export const CDN = "cdn";
 export interface Estimate {
   /** A peer's id, or {@link CDN}. */
   readonly source: string;
-  /** When it is expected to deliver, in ms from now. */
+  /** When it is expected to deliver. */
   readonly time: number;
   readonly cost: number;
 }
 
 export type Reason = "planned" | "urgent" | "onlySource" | "othersLate";
 
-/** Returns the source for a chunk that is needed within `deadline` ms, if there is one yet. */
+/** Returns the source for a chunk that is needed within `deadline`, if there is one yet. */
 export function choose(
   deadline: number,
   estimates: readonly Estimate[],
