@@ -9,6 +9,7 @@ mod cargo;
 mod console;
 #[cfg(test)]
 mod constants;
+mod coverage;
 mod demo;
 mod dist;
 mod docs;
@@ -58,6 +59,7 @@ Examples:
   cargo xtask test --only lint
   cargo xtask bench datapath
   cargo xtask figures browsers
+  cargo xtask coverage relay
   cargo xtask soak --minutes 10
   cargo xtask fuzz hls --seconds 60
   cargo xtask docs
@@ -88,6 +90,8 @@ enum Command {
         /// A word from the heading of one section; without it, all sections are measured
         section: Option<String>,
     },
+    /// Measure which lines of the viewer's engines the conformance cases run, in both languages
+    Coverage(coverage::CoverageArgs),
     /// Run the cluster simulator with new seeds; fails if a run violates an invariant
     Soak(soak::SoakArgs),
     /// Fuzz the parsers; fails if one panics, or needs too much memory or time
@@ -130,6 +134,7 @@ fn main() -> ExitCode {
         Command::Bench { list: true, .. } => bench::list(),
         Command::Bench { name, list: false } => bench::run(name.as_deref()),
         Command::Figures { section } => figures::write(section.as_deref()),
+        Command::Coverage(args) => coverage::run(&args),
         Command::Soak(args) => soak::run(&args),
         Command::Fuzz(args) => fuzz::run(&args),
         Command::Dist(args) => dist::run(&args).map(drop),
