@@ -53,8 +53,7 @@ await page(import.meta.dirname, [
     plugins: [...LOADS_ANYWHERE.plugins, onlyOurScalars, withoutNobleMessages],
     minify: true,
     mangleProps: await internalMembers(OF_SCRIPT),
-    finish: async (code) =>
-      (await minify(code, SMALLEST)).code,
+    finish: async (code) => (await minify(code, SMALLEST)).code,
   },
   {
     entryPoints: {

@@ -6,10 +6,12 @@ import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { decodeFrame, encodeFrame } from "../src/engine/frame.js";
 import { RelayEngine } from "../src/engine/relay_engine.js";
+import { spanOf } from "../src/engine/shift.js";
 import {
   browserConfig,
   type Command,
   type Event,
+  type HeldEdge,
   type Publication,
   type Source,
 } from "../src/engine/types.js";
@@ -25,7 +27,8 @@ const hex = (bytes: Uint8Array) => Buffer.from(bytes).toString("hex");
 
 function content(key: ObjectKey, from: number, length: number): Uint8Array {
   const start = from + 13 * Number(key.sequence);
-  return Uint8Array.from({ length }, (_, index) => (start + index) % 251);
+  const period = Uint8Array.from({ length: 251 }, (_, index) => (start + index) % 251);
+  return new Uint8Array(Buffer.alloc(length, period));
 }
 
 const same = (a: Uint8Array, b: Uint8Array) => Buffer.compare(a, b) === 0;
@@ -116,6 +119,8 @@ function eventOf(event: any): Event {
       return { type, object: key(event.object), within: event.within ?? undefined };
     case "player_seeks":
       return { type, place: { track: 0, file: "", offset: 0, sequence: BigInt(event.sequence) } };
+    case "player_loaded":
+      return { type, body: content(key(event.object), 0, event.length) };
     case "player_fetches":
       return { type, object: key(event.object) };
     default:
@@ -196,10 +201,14 @@ function shown(command: Command): string {
   }
 }
 
-/** What the engine reports about bytes and the player. */
+const shownEdge = ({ track, stripe, source, children }: HeldEdge) =>
+  `${track} ${stripe} ${shownSource(source)} [${children.join()}]`;
+
+/** What the engine reports about bytes, the player and its place among the peers. */
 function figures(engine: RelayEngine, now: number) {
   const { bytesFromCdn, bytesFromPeers, duplicateBytes } = engine.counters;
   const { buffer, latency, stalls } = engine.playout(now);
+  const span = spanOf(engine);
   return {
     bytes_from_cdn: bytesFromCdn,
     bytes_from_peers: bytesFromPeers,
@@ -207,7 +216,9 @@ function figures(engine: RelayEngine, now: number) {
     buffer_ms: buffer,
     latency_ms: latency,
     stalls,
-    upload_bps: engine.uplink.spareBps,
+    upload_bps: engine.spareBps,
+    span: span ? `${span.track} ${span.first} ${span.position}` : null,
+    held: engine.held().map(shownEdge),
   };
 }
 

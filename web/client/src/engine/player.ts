@@ -11,27 +11,33 @@ import { begin } from "./statements.js";
 import type { Track } from "./track.js";
 
 export function onPlayerWants(e: RelayEngine, key: ObjectKey, within = Infinity): void {
-  const [track, object] = [e.trackOf(key.track), e.ring.get(key)];
-  if (!track || !object) return;
-  // After a jump back, the neighbours have a segment's duration.
-  let allowed = within < Infinity || track.isWanted(key) ? within : track.target;
-  if (track.shift) {
-    [track.shift.buffer, object.wantedAt] = [allowed, e.now];
-    // Its buffer grows only while segments arrive faster than they play.
-    allowed = Math.min(allowed, allowed / 4 + track.target / 2, track.target * 2);
+  const track = e.trackOf(key.track);
+  if (!track) return;
+  const object = e.ring.get(key);
+  if (object) {
+    // After a jump back, the neighbours have a segment's duration.
+    let allowed = within < Infinity || track.isWanted(key) ? within : track.target;
+    if (track.shift) {
+      track.shift.buffer = allowed;
+      object.wantedAt = e.now;
+      // Its buffer grows only while segments arrive faster than they play.
+      allowed = Math.min(allowed, allowed / 4 + track.target / 2, track.target * 2);
+    }
+    object.isAskedFor = true;
+    object.neededAt = e.now + allowed;
   }
-  [object.isAskedFor, object.neededAt] = [true, e.now + allowed];
-  followPlayer(e, track, object, within, true);
-  const init = !e.hasPlayer && initOf(object.descriptor);
+  followPlayer(e, track, key, within, true);
+  const init = !e.hasPlayer && object && initOf(object.descriptor);
   for (const one of [init && e.ring.get(init), object, ...startWithPlayer(e, track, key)])
     if (one) begin(e, track, one.key);
 }
 
 export function onPlayerFetches(e: RelayEngine, key: ObjectKey): void {
-  const [track, object] = [e.trackOf(key.track), e.ring.get(key)];
-  if (!track || !object) return;
-  followPlayer(e, track, object, Infinity, false);
-  if (object.status !== "wanted" || track.forwards) return;
+  const track = e.trackOf(key.track);
+  if (!track) return;
+  followPlayer(e, track, key, Infinity, false);
+  const object = e.ring.get(key);
+  if (object?.status !== "wanted" || track.forwards) return;
   reclaim(e, track, object);
   e.ring.release(object, "absent");
   e.publish({ type: "lost", object: key });
@@ -40,14 +46,16 @@ export function onPlayerFetches(e: RelayEngine, key: ObjectKey): void {
 function followPlayer(
   e: RelayEngine,
   track: Track,
-  { key, position }: RingObject,
+  key: ObjectKey,
   within: number,
   isServed: boolean,
 ): void {
   e.dirty = true;
-  if (!isPlayed(key)) return;
+  const position = e.ring.get(key)?.position;
+  if (position === undefined || !isPlayed(key)) return;
   const goesOn = track.asked && key.sequence <= track.asked.sequence + 1n;
-  [track.asked, track.isServed] = [key, isServed];
+  track.asked = key;
+  track.isServed = isServed;
   if (within < Infinity)
     track.playout.follow(position - Math.max(0, within), track.holdBack, e.now);
   // Without a time, only a jump shows that the player has moved forward.

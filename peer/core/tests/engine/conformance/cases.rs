@@ -109,8 +109,17 @@ pub(crate) fn all() -> Value {
         bypass::segments(),
         bypass::parts(),
     ];
-    let cases = [cases, &late::all(), &helpers::all(), &super::overdue::all(), &super::mesh::all()]
-        .concat();
+    let cases = [
+        cases,
+        &late::all(),
+        &helpers::all(),
+        &super::overdue::all(),
+        &super::mesh::all(),
+        &super::shift::all(),
+        &super::switches::all(),
+        &super::waits::all(),
+    ]
+    .concat();
     json!({
         "about": "What a relay engine does: inputs, and the commands that each brings, as lines. Normative text: WIRE.md. \
                   The byte at a place of an object is (place + 13 x sequence) mod 251.",

@@ -23,8 +23,11 @@ mod replay;
 mod schedule;
 mod script;
 mod seeks;
+mod shift;
 mod stripes;
+mod switches;
 mod unread;
+mod waits;
 mod whole;
 
 use std::path::PathBuf;

@@ -7,8 +7,8 @@ use espalier_media::{ObjectKey, ObjectKind, Place, Statement, TrackIndex, Truste
 use espalier_peer_core::frame::{DataHeader, Frame};
 use espalier_peer_core::{
     Assignment, CdnAccess, CdnLease, ChildAssignment, Command, EngineConfig, Event, FeedEvent,
-    FetchId, FetchUpdate, Generation, LinkDown, LinkSide, Mesh, PeerId, Publication, RelayEngine,
-    Snapshot, Source, TrackAssignment, TrackName, Welcome,
+    FetchId, FetchUpdate, Generation, HeldEdge, LinkDown, LinkSide, Mesh, PeerId, Publication,
+    RelayEngine, Snapshot, Source, TrackAssignment, TrackName, Welcome,
 };
 use serde_json::{Value, json};
 
@@ -23,8 +23,9 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
 
 /// Returns an object's bytes from a position on: `(position + 13 × sequence) mod 251`.
 pub(crate) fn content(key: &ObjectKey, from: u64, length: u64) -> Bytes {
-    let byte = |at: u64| u8::try_from((at + 13 * key.sequence) % 251).expect("small");
-    (from..from + length).map(byte).collect::<Vec<_>>().into()
+    let start = usize::try_from((from + 13 * key.sequence) % 251).expect("small");
+    let end = start + usize::try_from(length).expect("short");
+    Bytes::from(Vec::from_iter(0..251).repeat(end.div_ceil(251))).slice(start..end)
 }
 
 fn chunk_size(key: &ObjectKey) -> u64 {
@@ -209,6 +210,9 @@ fn event(suite: &Value, event: &Value) -> Event {
         },
         "player" => Event::Player { is_present: event["isPresent"] == true },
         "player_seeks" => Event::PlayerSeeks(Place::at(TrackIndex(0), number(event, "sequence"))),
+        "player_loaded" => {
+            Event::PlayerLoaded(content(&key(text(event, "object")), 0, number(event, "length")))
+        }
         "player_fetches" => Event::PlayerFetches { object: key(text(event, "object")) },
         "player_measured" => Event::PlayerMeasured {
             length: number(event, "length"),
@@ -314,9 +318,9 @@ fn shown(command: Command) -> String {
     }
 }
 
-/// Returns what the engine reports about bytes and the player.
+/// Returns what the engine reports about bytes, the player and its place among the peers.
 fn figures(engine: &RelayEngine, now: Duration) -> Value {
-    let Snapshot { counters, playout, upload_bps, .. } = engine.snapshot(now);
+    let Snapshot { counters, playout, upload_bps, span, .. } = engine.snapshot(now);
     let ms = |time: Duration| u64::try_from(time.as_millis()).expect("short");
     json!({
         "bytes_from_cdn": counters.bytes_from_cdn,
@@ -326,7 +330,14 @@ fn figures(engine: &RelayEngine, now: Duration) -> Value {
         "latency_ms": ms(playout.latency),
         "stalls": playout.stalls,
         "upload_bps": upload_bps,
+        "span": span.map(|span| format!("{} {} {}", span.track, span.first, span.position)),
+        "held": Vec::from_iter(engine.held().edges.iter().map(shown_edge)),
     })
+}
+
+fn shown_edge(edge: &HeldEdge) -> String {
+    let children = Vec::from_iter(edge.children.iter().map(PeerId::to_string));
+    format!("{} {} {} [{}]", edge.track, edge.stripe, shown_source(edge.source), children.join(","))
 }
 
 /// Returns the engine's commands for each step of a case, and its figures after the last one.
