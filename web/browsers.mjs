@@ -12,28 +12,35 @@ export const PLAYER_PAGE = { ...TAKES_PART, chrome: 87 };
 
 export const inject = [fileURLToPath(new URL("client/src/compat/injected.ts", import.meta.url))];
 
-/** Renames `#field` to `$field`. esbuild would use a WeakMap for each, which is larger and slower. */
-const plainFields = {
+/**
+ * Renames `#field` to `$field`. esbuild would use a WeakMap for each, which is larger and slower. With
+ * `isNumbered`, each file counts its fields from `$0`, so that a minified bundle needs few distinct names.
+ */
+export const plainFields = (isNumbered) => ({
   name: "plain fields",
   setup({ onLoad }) {
     onLoad({ filter: /\.ts$/ }, async ({ path }) => {
       const text = await readFile(path, "utf8");
       if (!text.includes(".#")) return undefined;
-      let [contents, copied] = ["", 0];
+      const numbers = new Map();
+      let contents = "";
+      let copied = 0;
       const visit = (node) => {
         ts.forEachChild(node, visit);
         if (!ts.isPrivateIdentifier(node)) return;
         // A base class may have a private field of the same name.
         const { name, heritageClauses } = ts.findAncestor(node, ts.isClassLike);
         const suffix = heritageClauses ? `$${name.text}` : "";
-        contents += `${text.slice(copied, node.getStart())}$${node.text.slice(1)}${suffix}`;
+        if (!numbers.has(node.text)) numbers.set(node.text, numbers.size);
+        const field = isNumbered ? numbers.get(node.text) : node.text.slice(1);
+        contents += `${text.slice(copied, node.getStart())}$${field}${suffix}`;
         copied = node.end;
       };
       visit(ts.createSourceFile(path, text, ts.ScriptTarget.Latest, true));
       return { contents: contents + text.slice(copied), loader: "ts" };
     });
   },
-};
+});
 
 /** Returns a plugin that replaces texts in a dependency's file. Only a file's first plugin takes effect. */
 export const patch = (filter, ...changes) => ({
@@ -69,7 +76,7 @@ export const LOADS_ANYWHERE = {
   // Only modules keep `import()`. Browsers without it get them through the site's bundler.
   supported: { "dynamic-import": true },
   inject,
-  plugins: [plainFields, withoutPadStart, onlyBigInt],
+  plugins: [plainFields(false), withoutPadStart, onlyBigInt],
   // The literals become calls.
   logOverride: { bigint: "silent" },
   // Fields without an initial value then need no code.

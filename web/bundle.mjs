@@ -5,7 +5,7 @@ import { basename, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { gzipSync } from "node:zlib";
 import { minify } from "terser";
-import { LOADS_ANYWHERE, WITHOUT_MESSAGES, patch } from "./browsers.mjs";
+import { LOADS_ANYWHERE, WITHOUT_MESSAGES, patch, plainFields } from "./browsers.mjs";
 import { internalMembers } from "./mangled.mjs";
 import { licencesOf } from "./page.mjs";
 
@@ -94,7 +94,13 @@ async function bundled(entry, outfile, plugins) {
     ...LOADS_ANYWHERE,
     external: ["hls.js"],
     alias: SOURCES,
-    plugins: [...LOADS_ANYWHERE.plugins, onlyOurScalars, withoutNobleMessages, ...plugins],
+    plugins: [
+      plainFields(true),
+      ...LOADS_ANYWHERE.plugins,
+      onlyOurScalars,
+      withoutNobleMessages,
+      ...plugins,
+    ],
     mangleProps: entry === bundles[1].entry ? await internalMembers() : /^\$/,
     sourcemap: "external",
     metafile: true,

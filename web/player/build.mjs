@@ -1,6 +1,6 @@
 // Builds the player page into dist/.
 import { minify } from "terser";
-import { LOADS_ANYWHERE, PLAYER_PAGE, inject } from "../browsers.mjs";
+import { LOADS_ANYWHERE, PLAYER_PAGE, inject, plainFields } from "../browsers.mjs";
 import { SMALLEST, SOURCES, onlyOurScalars, withoutNobleMessages } from "../bundle.mjs";
 import { OF_SCRIPT, internalMembers } from "../mangled.mjs";
 import { page } from "../page.mjs";
@@ -50,7 +50,7 @@ await page(import.meta.dirname, [
     alias: SOURCES,
     format: "iife",
     ...LOADS_ANYWHERE,
-    plugins: [...LOADS_ANYWHERE.plugins, onlyOurScalars, withoutNobleMessages],
+    plugins: [plainFields(true), ...LOADS_ANYWHERE.plugins, onlyOurScalars, withoutNobleMessages],
     minify: true,
     mangleProps: await internalMembers(OF_SCRIPT),
     finish: async (code) => (await minify(code, SMALLEST)).code,
