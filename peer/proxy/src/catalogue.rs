@@ -10,6 +10,7 @@ use espalier_media::hls::{self, DeclaredTrack, Pathway, Variables};
 use espalier_media::{MasterHeader, Track, TrackKind};
 
 use crate::listing::Listing;
+use crate::rate::Rung;
 
 /// The base URL for parsing the tree's master playlist. Nothing is requested from it.
 const TREE: &str = "http://tree.invalid/";
@@ -102,10 +103,27 @@ impl Catalogue {
         size.map_or_else(|| name.to_owned(), |(_, height)| format!("{height}p"))
     }
 
-    /// Returns the highest bandwidth, if the player has a choice.
-    pub(crate) fn top_bps(&self) -> Option<u64> {
-        let all = || self.renditions.values().map(|it| it.bandwidth_bps).filter(|it| *it > 0);
-        all().max().filter(|top| all().any(|it| it < *top))
+    /// Returns whether the player can choose among bitrates.
+    pub(crate) fn has_choice(&self) -> bool {
+        self.bitrates().min() != self.bitrates().max()
+    }
+
+    /// Returns the bitrates of a playlist and of its neighbours. Only a variant has any.
+    pub(crate) fn rung(&self, name: &str) -> Rung {
+        let variant = self.renditions.get(name).filter(|own| own.kind() == TrackKind::Variant);
+        let Some(own) = variant.map(|own| own.bandwidth_bps).filter(|bps| *bps > 0) else {
+            return Rung::default();
+        };
+        Rung {
+            own,
+            lower: self.bitrates().filter(|bps| *bps < own).max(),
+            better: self.bitrates().filter(|bps| *bps > own).min(),
+        }
+    }
+
+    fn bitrates(&self) -> impl Iterator<Item = u64> {
+        let variants = self.renditions.values().filter(|own| own.kind() == TrackKind::Variant);
+        variants.map(|own| own.bandwidth_bps).filter(|bps| *bps > 0)
     }
 
     /// Takes the tracks of a master playlist, and returns the name for each URL. A playlist that is being

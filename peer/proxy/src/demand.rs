@@ -9,14 +9,12 @@ use std::time::Duration;
 
 use espalier_media::{ObjectKey, ObjectKind, TrackKind};
 
-/// A player with less media than this may not have begun to play, so it waits for nothing. ExoPlayer needs so much.
-pub(crate) const STARTING_BUFFER: Duration = Duration::from_millis(2_500);
-/// A player that is further behind live than this time and so many target durations has been rewound.
-const NEAR_LIVE: (Duration, u32) = (Duration::from_secs(45), 5);
-/// So has one for which more bits would have to stay in memory.
+use crate::time_shift::{Distance, STARTING_BUFFER};
+
+/// How much of the stream a native viewer can keep for a player that is behind live.
 const MEMORY_BITS: u64 = 8 << 27;
-/// A playlist has no player after so many target durations without a request. Blocking reloads take three.
-const SILENCE: u32 = 4;
+/// A track has no player after so many segments without a request. Blocking reloads take three.
+const UNUSED_SEGMENTS: u32 = 5;
 /// Players start at least so many target durations behind live (RFC 8216, section 6.3.3).
 const HOLD_BACK: u32 = 3;
 
@@ -35,10 +33,17 @@ pub(crate) struct Position {
 }
 
 impl Position {
+    /// Returns whether the live trees can still serve it so much `later`.
     pub(crate) fn is_near_live(&self, later: Duration) -> bool {
-        let memory = Duration::from_secs(MEMORY_BITS / self.bandwidth_bps.max(1));
-        !self.is_shifted
-            && self.behind + later <= NEAR_LIVE.0.min(memory).max(self.target * NEAR_LIVE.1)
+        !self.is_shifted && !self.distance(later).is_out_of_reach()
+    }
+
+    fn distance(&self, later: Duration) -> Distance {
+        Distance {
+            behind: self.behind.saturating_sub(self.duration) + later,
+            segment: self.target,
+            memory: Duration::from_secs(MEMORY_BITS / self.bandwidth_bps.max(1)),
+        }
     }
 }
 
@@ -81,15 +86,28 @@ impl Demand {
         self.active.retain(|_, (until, _)| now < *until);
         self.playheads.retain(|name, _| self.active.contains_key(name));
         let is_repeated = self.active.contains_key(name);
-        self.active.insert(name.to_owned(), (now + target * SILENCE, is_repeated));
+        self.active.insert(name.to_owned(), (now + target * UNUSED_SEGMENTS, is_repeated));
     }
 
-    /// Returns whether a rewound player stays so. A growing buffer alone must not bring it back to live.
-    pub(crate) fn stays_shifted(&self, behind: Duration, has_ended: bool, now: Duration) -> bool {
-        self.played(now).any(|(_, it)| {
-            !it.last.is_near_live(Duration::ZERO)
-                && (has_ended || behind > it.last.target * NEAR_LIVE.1)
-        })
+    /// Returns whether a player has been rewound, and this request does not bring it back.
+    pub(crate) fn stays_shifted(
+        &self,
+        position: &Position,
+        has_ended: bool,
+        now: Duration,
+    ) -> bool {
+        self.is_shifted(now) && (has_ended || !position.distance(Duration::ZERO).is_live())
+    }
+
+    pub(crate) fn is_shifted(&self, now: Duration) -> bool {
+        self.played(now).any(|(_, playhead)| !playhead.last.is_near_live(Duration::ZERO))
+    }
+
+    /// Returns the best variant that is being played. A preview has no say in what the viewer receives.
+    pub(crate) fn variant(&self, now: Duration) -> Option<(&String, &Position)> {
+        let positions = self.played(now).map(|(name, playhead)| (name, &playhead.last));
+        let variants = positions.filter(|(_, position)| position.kind == TrackKind::Variant);
+        variants.max_by_key(|(_, position)| position.bandwidth_bps)
     }
 
     /// Records a request for media. Returns when the player needs them.

@@ -86,6 +86,7 @@ impl ProxyEngine {
             }
             Event::CdnClosed(is_closed) => {
                 state.store.iter_mut().for_each(|store| store.is_cdn_closed = is_closed);
+                state.update_downlink();
             }
             Event::Unmarked(is_unmarked) => state.matcher(TrackKind::Variant).vouch(is_unmarked),
             Event::Needed(is_needed) => {
@@ -121,8 +122,8 @@ impl ProxyEngine {
         state.wake_at = None;
         self.exchanges.retain(|_, exchange| exchange.poll(state).is_pending());
         self.downloads.retain(|_, download| download.poll(state).is_pending());
-        if let Some(mut probe) = state.probe.take() {
-            state.probe = probe.poll(state).is_pending().then_some(probe);
+        if state.downlink.overdue_at.is_some_and(|at| state.is_due(at)) {
+            state.update_downlink();
         }
         self.check.take_if(|check| check.poll(state).is_ready());
         self.reception.iter_mut().for_each(|reception| reception.review(state));
@@ -193,8 +194,8 @@ impl ProxyEngine {
         Statistics {
             plain_bytes: state.plain_bytes,
             bypassed_objects: state.bypassed_objects,
-            fastest_bps: state.rate.fastest_bps,
-            download_bps: state.rate.bps().unwrap_or(0),
+            fastest_bps: state.speeds.fastest_bps,
+            download_bps: state.speeds.recent_bps(),
             latency: state.player.demand.played(now).map(|(_, playhead)| playhead.latency).max(),
             is_marked: state.is_marked(),
             stays_out: state.matchers.values().any(Matcher::stays_out),

@@ -31,17 +31,22 @@ const VOUCHED_PROOFS: u32 = 2;
 /// Each strike of a doubt asks for as many more, up to so many strikes.
 const MAX_STRIKES: u32 = 4;
 /// The signer may read nothing while a viewer stays out of the tree, so the viewer tries again after a pause of
-/// so many requests. It doubles with each try. Each strike after the first adds the longest one.
+/// so many requests. It doubles with each try.
 const FIRST_PAUSE: u32 = 4;
+/// The longest such pause. Each strike after the first adds one.
 const LONGEST_PAUSE: u32 = 64;
 /// The viewer reports a doubt for at least so many requests, so that the finding outlasts a try.
 const REPORTED: u32 = 30;
 /// For how many tracks the evidence is kept. A second player may show a preview.
 const MAX_PAIRS: usize = 2;
-/// How many responses are kept until their objects are signed, and how many bytes beside the newest.
-const MAX_EVIDENCE: (usize, usize) = (8, 24 << 20);
-/// Dates within the first of these times are equal. Up to the second they may have drifted.
-const DATES_MS: (u64, u64) = (1_000, 10_000);
+/// How many responses are kept until their objects are signed.
+const MAX_EVIDENCE: usize = 8;
+/// How many bytes they may have beside the newest.
+const MAX_EVIDENCE_BYTES: usize = 24 << 20;
+/// Dates within this time are equal.
+const EQUAL_DATES_MS: u64 = 1_000;
+/// Up to this time, they may have drifted.
+const DRIFTED_DATES_MS: u64 = 10_000;
 /// How many of the newest objects show how a track's names change.
 const EXAMPLES: usize = 4;
 /// A player follows the live edge if it has had one of so many newest segments.
@@ -236,10 +241,15 @@ impl Matcher {
         }
     }
 
+    /// Returns whether segments were equal, but not enough of them yet.
+    pub(crate) fn is_proving(&self) -> bool {
+        self.pairs.last().is_some_and(|pair| !self.is_proven(&pair.request, &pair.object))
+    }
+
     /// Keeps a response for [`Self::weigh`].
     pub(crate) fn observe(&mut self, evidence: Evidence) {
-        while self.evidence.len() >= MAX_EVIDENCE.0
-            || self.evidence.iter().map(|it| it.body.len()).sum::<usize>() > MAX_EVIDENCE.1
+        while self.evidence.len() >= MAX_EVIDENCE
+            || self.evidence.iter().map(|it| it.body.len()).sum::<usize>() > MAX_EVIDENCE_BYTES
         {
             self.evidence.remove(0);
             self.outdated = self.outdated.saturating_sub(1);
@@ -496,7 +506,7 @@ fn later(request: &Requested, object: &Descriptor) -> Option<i64> {
 }
 
 fn is_same_date(request: &Requested, object: &Descriptor) -> bool {
-    let most = DATES_MS.0.min(crate::whole_ms(object.duration) / 2);
+    let most = EQUAL_DATES_MS.min(crate::whole_ms(object.duration) / 2);
     later(request, object).is_some_and(|it| it.unsigned_abs() <= most)
 }
 
@@ -504,7 +514,7 @@ fn is_same_date(request: &Requested, object: &Descriptor) -> bool {
 /// restart. The player then requests the name of the oldest object, or one that it has passed.
 fn is_certain(request: &Requested, object: &Descriptor, objects: &Objects, is_past: bool) -> bool {
     let is_oldest = objects.first().is_some_and(|it| it.key.sequence == object.key.sequence);
-    let is_far = later(request, object).is_some_and(|it| it.unsigned_abs() > DATES_MS.1);
+    let is_far = later(request, object).is_some_and(|it| it.unsigned_abs() > DRIFTED_DATES_MS);
     let mut names = BTreeSet::new();
     is_same_date(request, object)
         || !(is_past || is_oldest || is_far)

@@ -16,10 +16,11 @@ pub(crate) const STARTING: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
 pub(crate) struct Reception {
-    /// When the next review is due, unless there is a request or the first master header before.
+    /// When the next review is due, unless one of the next three changes before.
     due_at: Duration,
     requests: u64,
     had_master: bool,
+    was_narrow: bool,
     /// What the relay engine was told last.
     has_player: bool,
     tracks: Option<BTreeSet<String>>,
@@ -33,6 +34,7 @@ impl Reception {
             due_at: state.now,
             requests: state.player.requests,
             had_master: false,
+            was_narrow: false,
             has_player: false,
             tracks: None,
             began_at: None,
@@ -43,12 +45,15 @@ impl Reception {
         let Some(store) = &state.store else { return };
         let master = store.master.clone();
         let is_starting = state.now < store.started_at + STARTING;
-        let has_request = self.requests != state.player.requests;
-        if !has_request && self.had_master == master.is_some() && !state.is_due(self.due_at) {
+        let has_news = self.requests != state.player.requests
+            || self.had_master != master.is_some()
+            || self.was_narrow != state.downlink.is_narrow;
+        if !has_news && !state.is_due(self.due_at) {
             return;
         }
         self.requests = state.player.requests;
         self.had_master = master.is_some();
+        self.was_narrow = state.downlink.is_narrow;
         // Whole multiples let the shell wake once for all its timers.
         self.due_at =
             TICK * u32::try_from(state.now.as_millis() / TICK.as_millis() + 1).unwrap_or(u32::MAX);
@@ -97,7 +102,8 @@ fn wanted_tracks(state: &mut State) -> Option<BTreeSet<String>> {
         state.cannot_share() || !state.config.is_app() && state.player.presence.is_useless(now);
     let needed: Vec<_> = state.playlists.fallback.needed(now).collect();
     let wanted = state.player.demand.wanted(now).or((!needed.is_empty()).then(Vec::new))?;
-    let names = wanted.into_iter().chain(needed).filter(|_| !is_out);
+    let wanted = wanted.into_iter().filter(|_| !state.downlink.is_narrow);
+    let names = wanted.chain(needed).filter(|_| !is_out);
     let tracks = names.filter_map(|name| state.playlists.catalogue.track(name));
     Some(tracks.map(|track| track.name.clone()).collect())
 }

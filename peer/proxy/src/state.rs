@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use espalier_media::{TrackKind, dash};
+use espalier_media::{Descriptor, ObjectKind, TrackKind, dash};
 use espalier_peer_core as relay;
 use http::HeaderMap;
 
@@ -17,13 +17,14 @@ use crate::copies::Copies;
 use crate::credentials::{Credentials, web_url};
 use crate::delta::Deltas;
 use crate::demand::Demand;
+use crate::downlink::{Downlink, Load};
 use crate::fallback::Fallback;
-use crate::jobs::Excerpt;
 use crate::matcher::Matcher;
 use crate::presence::Presence;
-use crate::rate::Rate;
+use crate::speeds::Speeds;
 use crate::steering::Steering;
 use crate::store::Store;
+use crate::time_shift::TimeShift;
 use crate::uploads::Uploads;
 
 #[derive(Debug)]
@@ -39,9 +40,8 @@ pub(crate) struct State {
     pub(crate) player: Player,
     pub(crate) matchers: BTreeMap<TrackKind, Matcher>,
     pub(crate) copies: Copies,
-    pub(crate) rate: Rate,
-    /// The download that measures the rate. It outlasts the request that has caused it.
-    pub(crate) probe: Option<Excerpt>,
+    pub(crate) downlink: Downlink,
+    pub(crate) speeds: Speeds,
     /// What the relay engine has published, while there is one.
     pub(crate) store: Option<Store>,
     /// Media bytes that came from the CDN without the relay engine.
@@ -78,8 +78,7 @@ pub(crate) struct Player {
     pub(crate) requests: u64,
     /// The buffer that an app has reported, and when.
     pub(crate) buffer: Option<(Duration, Duration)>,
-    /// Whether the last request behind live has waited in vain for its descriptor.
-    pub(crate) lacks_archive: bool,
+    pub(crate) shift: TimeShift,
     /// Whether a player was ever sent to a server for want of its credentials.
     pub(crate) was_referred: bool,
 }
@@ -96,8 +95,8 @@ impl State {
             player: Player::default(),
             matchers: BTreeMap::new(),
             copies: Copies::default(),
-            rate: Rate::default(),
-            probe: None,
+            downlink: Downlink::default(),
+            speeds: Speeds::default(),
             store: None,
             plain_bytes: 0,
             bypassed_objects: 0,
@@ -123,6 +122,12 @@ impl State {
             self.wake_at = Some(self.wake_at.map_or(at, |earliest| earliest.min(at)));
         }
         at <= self.now
+    }
+
+    /// Has the engine woken at the next whole number of intervals `since` a time.
+    pub(crate) fn wake_every(&mut self, interval: Duration, since: Duration) {
+        let passed = self.now.saturating_sub(since).as_nanos() / interval.as_nanos();
+        self.is_due(since + interval * u32::try_from(passed + 1).unwrap_or(u32::MAX));
     }
 
     /// Waits for a time.
@@ -200,6 +205,46 @@ impl State {
     /// Returns whether the viewer's bytes cannot come from the tree, as far as the evidence shows.
     pub(crate) fn cannot_share(&self) -> bool {
         self.matchers.values().any(|matcher| matcher.stays_out() || matcher.cannot_sample())
+    }
+
+    /// Returns whether the CDN is no alternative to the tree: it is closed to the viewer, or has not sent this
+    /// playlist.
+    pub(crate) fn spares_cdn(&self, playlist: &str) -> bool {
+        self.store.as_ref().is_some_and(|store| store.is_cdn_closed)
+            || self.playlists.fallback.is_active(playlist)
+    }
+
+    /// Returns the newest signed segment of a playlist's track, also if the viewer does not receive that.
+    pub(crate) fn newest(&self, playlist: &str) -> Option<Arc<Descriptor>> {
+        let track = self.playlists.catalogue.track(playlist)?.index;
+        let store = self.store.as_ref()?;
+        let overheard = store.overheard(track, ObjectKind::Segment).pop();
+        overheard.or_else(|| store.descriptors(track, ObjectKind::Segment, None).pop())
+    }
+
+    pub(crate) fn load(&self) -> Load {
+        let variant = self.player.demand.variant(self.now);
+        let playlist = variant.map_or("", |(name, _)| name);
+        let plays_parts = variant.is_some_and(|(_, last)| last.key.kind == ObjectKind::Part);
+        Load {
+            rung: self.playlists.catalogue.rung(playlist),
+            has_parts: plays_parts || self.store.as_ref().is_some_and(Store::has_parts),
+            spares_cdn: self.spares_cdn(playlist),
+        }
+    }
+
+    pub(crate) fn update_downlink(&mut self) {
+        self.downlink.update(self.load(), self.now);
+    }
+
+    /// Records that the player has downloaded so many bytes of video in this time.
+    pub(crate) fn downloaded(&mut self, bytes: u64, time: Duration) {
+        let load = self.load();
+        let is_proving = self.matchers.values().any(Matcher::is_proving);
+        let played = self.player.demand.played(self.now).filter(|_| is_proving);
+        let doubled: Vec<_> = played.filter_map(|(name, _)| self.newest(name)).collect();
+        self.downlink.rate.downloaded(bytes, time, self.now, load.has_parts);
+        self.downlink.measured(load, &doubled, self.now);
     }
 
     /// Returns how far the player is behind live, if there is one.

@@ -40,6 +40,8 @@ pub struct Store {
     pub(crate) is_fed_by_peers: bool,
     /// Whether admission control has closed the CDN to this viewer.
     pub(crate) is_cdn_closed: bool,
+    /// When the last chunk of any object arrived.
+    pub(crate) chunk_at: Duration,
     newest: (u32, u64, u32),
 }
 
@@ -77,11 +79,15 @@ impl Store {
             Publication::Overheard(statement) => {
                 statement.as_object().into_iter().for_each(|object| self.overhear(object));
             }
-            Publication::Chunk { object, index, bytes } => self.change(object, |object| {
-                object.first_chunk_at.get_or_insert(now);
-                object.chunks.insert(index, bytes);
-                (object.is_lost, object.has_failed) = (false, false);
-            }),
+            Publication::Chunk { object, index, bytes } => {
+                self.chunk_at = now;
+                self.change(object, |object| {
+                    object.first_chunk_at.get_or_insert(now);
+                    object.chunks.insert(index, bytes);
+                    object.is_lost = false;
+                    object.has_failed = false;
+                });
+            }
             Publication::Complete { object, from, .. } => return self.complete(object, from, now),
             Publication::Lost { object } => self.lose(object),
             Publication::Bypass { track, active: true } => drop(self.bypassed.insert(track)),
@@ -116,6 +122,16 @@ impl Store {
         } else {
             Poll::Pending
         }
+    }
+
+    /// Returns how many of an object's chunks have arrived.
+    pub(crate) fn loaded(&self, key: ObjectKey) -> usize {
+        self.pieces(key).iter().map(|piece| piece.chunks.len()).sum()
+    }
+
+    /// Returns whether the relay engine has described parts of any track.
+    pub(crate) fn has_parts(&self) -> bool {
+        self.tracks.keys().any(|track| track.is_parts())
     }
 
     /// Selects the objects whose signed hashes a body has.

@@ -87,7 +87,7 @@ impl Download {
     /// Learns from the end of the download. Returns the job if it has more to do.
     pub(crate) fn end(self, state: &mut State, end: DownloadEnd) -> Option<Self> {
         match end {
-            DownloadEnd::Complete { length, time } => state.rate.measured(length, time, state.now),
+            DownloadEnd::Complete { length, time } => state.speeds.measured(length, time),
             DownloadEnd::Failed(failure) => {
                 self.fail(state);
                 let is_own = matches!(self.phase, Phase::Running { is_own: true, .. });

@@ -1,9 +1,10 @@
 //! Answers a player's request for media: with verified bytes from the tree, or from the viewer's CDN.
 //!
 //! ```text
-//!  Listing ─► Offering ──────┬─► the tree's bytes
-//!         └─► AwaitingInit ──┴─► Requesting ◄─► Pausing
-//!                                    └─► the CDN's response
+//!  Listing ─► Holding ─► Delivering ─┬─► the tree's bytes
+//!     │                              ├─► Completing ─► those, and the rest from the CDN
+//!     └─► AwaitingInit ──────────────┴─► Requesting ◄─► Pausing
+//!                                            └─► the CDN's response
 //! ```
 
 use std::sync::Arc;
@@ -17,10 +18,12 @@ use http::header::CONTENT_LENGTH;
 
 use super::Asked;
 use super::arrival::Arrival;
+use super::delivery::{Delivery, HEAD_WAIT, Offered, Outcome, want};
 use super::exchange::{Response, referral};
-use super::offer::{HEAD_WAIT, Offer, Offered, want};
+use super::hold::Hold;
 use super::refresh::Refresh;
 use super::response::media_head;
+use super::rest::Rest;
 use super::signed::CDN_WAIT;
 use super::transfer::{Transfer, Witness};
 use super::wanted::Wanted;
@@ -68,7 +71,9 @@ struct Listed {
 
 #[derive(Debug)]
 enum Phase {
-    Offering(Box<Offer>),
+    Holding(Box<Wanted>, Hold),
+    Delivering(Box<Delivery>),
+    Completing(Box<Rest>),
     /// The tree has until this time for an init section that its playlist has listed.
     AwaitingInit(Offered, Duration),
     Requesting {
@@ -127,7 +132,11 @@ impl Media {
         let own = rendition.listing.get(self.key)?.clone();
         state.remember(&own.uri, self.asked.headers());
         let phase = match Wanted::new(state, &self.playlist, &own).filter(|_| self.is_played) {
-            Some(wanted) => Phase::Offering(Box::new(Offer::new(state, wanted))),
+            Some(mut wanted) => {
+                wanted.record(state);
+                let hold = Hold::new(state, &wanted);
+                Phase::Holding(Box::new(wanted), hold)
+            }
             None => await_init(state, &self.playlist, &own).unwrap_or(Phase::Declined),
         };
         Some(Listed {
@@ -169,18 +178,34 @@ impl Listed {
     fn poll(&mut self, state: &mut State) -> Poll<Result<Response, Failure>> {
         loop {
             self.phase = match &mut self.phase {
-                Phase::Offering(offer) => {
-                    let offered = ready!(offer.poll(state));
-                    let wanted = offer.wanted.clone();
-                    if let Some(Offered { object, arrival }) = offered {
-                        let patience = wanted.position.target * 2;
-                        let (head, mut transfer) = self.serve(object.length, arrival, patience);
-                        transfer.pace(state, &wanted, object.length, self.began_at);
-                        return Poll::Ready(Ok((head, Some(transfer))));
+                Phase::Holding(wanted, hold) => {
+                    let may_deliver = ready!(hold.poll(state, wanted));
+                    let wanted = Wanted::clone(wanted);
+                    if may_deliver {
+                        Phase::Delivering(Box::new(Delivery::new(state, wanted)))
+                    } else {
+                        self.decline(state, wanted)
                     }
-                    let Wanted { playlist, position, .. } = self.declined.insert(wanted);
-                    let is_newest = !position.is_shifted && position.behind <= position.target * 3;
-                    state.copies.expect(position.kind, is_newest.then_some(playlist));
+                }
+                Phase::Delivering(delivery) => {
+                    let outcome = ready!(delivery.poll(state));
+                    let wanted = delivery.wanted.clone();
+                    match outcome {
+                        Outcome::Tree(offered) => {
+                            return Poll::Ready(Ok(self.deliver(state, &wanted, offered)));
+                        }
+                        Outcome::Late(offered) => {
+                            self.declined = Some(wanted);
+                            let rest = Rest::new(state, &self.uri, self.start(), offered);
+                            Phase::Completing(Box::new(rest))
+                        }
+                        Outcome::Cdn => self.decline(state, wanted),
+                    }
+                }
+                Phase::Completing(rest) => {
+                    if ready!(rest.poll(state)) {
+                        return Poll::Ready(Ok(self.complete()));
+                    }
                     Phase::Declined
                 }
                 Phase::AwaitingInit(Offered { object, arrival }, until) => {
@@ -212,6 +237,30 @@ impl Listed {
         }
     }
 
+    fn decline(&mut self, state: &mut State, wanted: Wanted) -> Phase {
+        let Wanted { playlist, position, .. } = self.declined.insert(wanted);
+        let is_newest = !position.is_shifted && position.behind <= position.target * 3;
+        state.copies.expect(position.kind, is_newest.then_some(playlist));
+        Phase::Declined
+    }
+
+    fn deliver(&self, state: &State, wanted: &Wanted, offered: Offered) -> Response {
+        let Offered { object, arrival } = offered;
+        let watchdog = wanted.patience(state).watchdog(&object);
+        let (head, mut transfer) = self.serve(object.length, arrival, watchdog);
+        transfer.pace(state, wanted, object.length);
+        (head, Some(transfer))
+    }
+
+    /// Gives the player the beginning of a late object, and the CDN's rest.
+    fn complete(&mut self) -> Response {
+        let Phase::Completing(rest) = std::mem::replace(&mut self.phase, Phase::Declined) else {
+            unreachable!("invariant: only a late object has a rest");
+        };
+        let (head, position, end) = self.head(rest.total);
+        (head, Some(Transfer::from_both(&self.uri, position..end, self.start(), *rest)))
+    }
+
     /// Returns the object's position in its file.
     fn start(&self) -> u64 {
         self.own.byte_range.map_or(0, |range| range.offset)
@@ -228,9 +277,9 @@ impl Listed {
         (head, self.start().saturating_add(bytes.start), self.start().saturating_add(bytes.end))
     }
 
-    fn serve(&self, length: u64, arrival: Arrival, patience: Duration) -> (Answer, Transfer) {
+    fn serve(&self, length: u64, arrival: Arrival, watchdog: Duration) -> (Answer, Transfer) {
         let (head, position, end) = self.head(length);
-        (head, Transfer::from_tree(&self.uri, position..end, arrival, self.start(), patience))
+        (head, Transfer::from_tree(&self.uri, position..end, arrival, self.start(), watchdog))
     }
 
     fn request(&self, state: &mut State, was_missing: bool) -> Phase {

@@ -4,7 +4,7 @@
 //!  exchange ─┬─► master ──────────────┬─► reload ─► the viewer's CDN
 //!            ├─► playlist ─► refresh ─┴─► signed ─► the tree's statements
 //!            ├─► forward
-//!            └─► media ─► offer ─► transfer ─► the tree's chunks, or the viewer's CDN
+//!            └─► media ─► hold ─► delivery ─► rest ─► transfer ─► the tree's chunks, or the viewer's CDN
 //!  download, check ─► locate ─► refresh
 //! ```
 //!
@@ -14,18 +14,20 @@
 
 mod arrival;
 mod check;
+mod delivery;
 mod download;
 mod exchange;
 mod forward;
+mod hold;
 mod locate;
 mod master;
 mod media;
-mod offer;
 mod playlist;
 mod refresh;
 mod reload;
 mod response;
-mod sample;
+mod rest;
+mod samples;
 mod signed;
 mod transfer;
 mod verdict;
@@ -39,7 +41,6 @@ use http::header::RANGE;
 pub(crate) use self::check::CdnCheck;
 pub(crate) use self::download::Download;
 pub(crate) use self::exchange::Exchange;
-pub(crate) use self::sample::Excerpt;
 use crate::state::State;
 
 /// What a player has sent beside the path. The proxy's own requests have no headers.

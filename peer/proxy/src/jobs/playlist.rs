@@ -51,7 +51,12 @@ enum Phase {
     Held(Duration, Option<ObjectKey>),
     /// The playlist is held back until peers have delivered the segment that the player will request
     /// next, or until this time. The player would otherwise take the wait for a slow download.
-    Describing(Box<Wanted>, Question, Duration),
+    Describing {
+        wanted: Box<Wanted>,
+        question: Question,
+        described_by: Duration,
+        until: Duration,
+    },
     Arriving(Arrival, Duration),
     Ready,
 }
@@ -86,8 +91,9 @@ impl Playlist {
                     }
                     refresh(state, &self.name, &self.asked.without(&["_HLS_msn=", "_HLS_part="]))
                 }
-                Phase::Describing(wanted, question, until) => {
-                    let verdict = ready!(question.poll(state, wanted));
+                Phase::Describing { wanted, question, described_by, until } => {
+                    let verdict = question.poll(state, wanted);
+                    let verdict = ready!(state.by(*described_by, verdict)).flatten();
                     let is_pushed = state.store.as_ref().is_some_and(|store| store.is_fed_by_peers);
                     match verdict.filter(|_| is_pushed) {
                         Some(Verdict::Serve(object) | Verdict::Sample(object)) => {
@@ -173,17 +179,18 @@ fn newest_signed(state: &State, name: &str) -> Option<ObjectKey> {
 /// Begins to wait for the newest segment, if the player chooses its rendition and requests that next.
 fn await_newest(state: &State, name: &str) -> Option<Phase> {
     let catalogue = &state.playlists.catalogue;
-    catalogue.top_bps()?;
+    (catalogue.has_choice() && !state.downlink.is_narrow).then_some(())?;
     let newest = catalogue.renditions.get(name)?.listing.newest()?;
     let playhead = state.player.demand.playheads.get(name);
     let playhead = playhead.filter(|playhead| playhead.last.key.behind() == newest.key)?;
     let patience = playhead.needed_at.saturating_sub(state.now).min(playhead.last.target) / 2;
     let until = state.now + patience;
-    Some(Phase::Describing(
-        Box::new(Wanted::new(state, name, newest)?),
-        Question::new(until.min(state.now + SILENT_HOLD)),
+    Some(Phase::Describing {
+        wanted: Box::new(Wanted::new(state, name, newest)?),
+        question: Question::default(),
+        described_by: until.min(state.now + SILENT_HOLD),
         until,
-    ))
+    })
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

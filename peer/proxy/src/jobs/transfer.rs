@@ -1,32 +1,28 @@
 //! Streams media to the player. If the source fails or the network changes, the CDN sends the rest.
 
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::task::{Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use espalier_media::limits::MAX_OBJECT_LEN;
-use espalier_media::{Descriptor, ObjectKey, ObjectKind};
+use espalier_media::{Descriptor, ObjectKey, ObjectKind, TrackKind};
 use espalier_peer_core::{Event, Provenance};
 
 use super::arrival::Arrival;
-use super::locate::is_programme;
-use super::offer::patience;
-use super::sample::Excerpt;
+use super::rest::Rest;
 use super::wanted::Wanted;
 use crate::calls::{Pending, WINDOW, joined};
 use crate::command::{Command, CompletedObject, Notice};
 use crate::event::{Head, RequestId};
 use crate::matcher::Evidence;
-use crate::rate::TELLING;
 use crate::state::State;
 use crate::urls::split;
 use crate::whole_ms;
 
 /// How often a response is continued.
 const MAX_CONTINUED: u32 = 3;
-/// A probe of the CDN's speed has at most this fraction of a segment.
-const PROBE_DIVISOR: u64 = 6;
 
 #[derive(Debug)]
 pub(super) struct Transfer {
@@ -34,6 +30,8 @@ pub(super) struct Transfer {
     /// The position of the player's next byte in the resource, and the end if that is known.
     position: u64,
     end: Option<u64>,
+    /// The bytes that come before those of the source.
+    beginning: VecDeque<Bytes>,
     source: Source,
     /// The position of the source's next byte; `None` until the head of the CDN's response has arrived.
     offset: Option<u64>,
@@ -42,6 +40,8 @@ pub(super) struct Transfer {
     unsent: u64,
     pace: Option<Pace>,
     witness: Option<Box<Witness>>,
+    /// The length of a late object's rest, and when the CDN was asked for it.
+    rest: Option<(u64, Duration)>,
 }
 
 #[derive(Debug)]
@@ -76,9 +76,9 @@ impl Transfer {
         bytes: Range<u64>,
         arrival: Arrival,
         start: u64,
-        patience: Duration,
+        watchdog: Duration,
     ) -> Self {
-        let source = Source::Tree(arrival, patience);
+        let source = Source::Tree(arrival, watchdog);
         Self { offset: Some(start), ..Self::new(uri, bytes.start, Some(bytes.end), source) }
     }
 
@@ -92,41 +92,40 @@ impl Transfer {
         Self { witness: witness.map(Box::new), ..Self::new(uri, position, end, Source::Cdn(call)) }
     }
 
+    /// `start` is the position of the object's first chunk in the resource.
+    pub(super) fn from_both(uri: &str, bytes: Range<u64>, start: u64, rest: Rest) -> Self {
+        Self {
+            beginning: rest.pieces,
+            offset: Some(start),
+            rest: Some((rest.length, rest.sent_at)),
+            ..Self::new(uri, bytes.start, Some(bytes.end), Source::Cdn(rest.call))
+        }
+    }
+
     fn new(uri: &str, position: u64, end: Option<u64>, source: Source) -> Self {
         Self {
             uri: uri.to_owned(),
             position,
             end,
+            beginning: VecDeque::new(),
             source,
             offset: None,
             continued: 0,
             unsent: 0,
             pace: None,
             witness: None,
+            rest: None,
         }
     }
 
     /// Lets an object from the tree take as long as from the CDN, if the player has a choice.
-    pub(super) fn pace(
-        &mut self,
-        state: &mut State,
-        wanted: &Wanted,
-        length: u64,
-        began_at: Duration,
-    ) {
-        let Some(top_bps) = state.playlists.catalogue.top_bps() else { return };
-        let may_probe = length >= TELLING
-            && state.store.as_ref().is_some_and(|store| store.is_fed_by_peers)
-            && is_programme(state, &wanted.playlist, &wanted.request.url)
-            && !state.matcher(wanted.position.kind).lacks_ranges;
-        if may_probe && state.rate.takes_probe(top_bps, began_at) {
-            state.probe = Some(Excerpt::new(state, wanted, 0..TELLING.max(length / PROBE_DIVISOR)));
-        }
-        self.pace = state.rate.bps().map(|bps| {
+    pub(super) fn pace(&mut self, state: &State, wanted: &Wanted, length: u64) {
+        if wanted.rung.lower.or(wanted.rung.better).is_some() {
+            let duration = wanted.position.duration;
             // Media that are already here must not drain the buffer.
-            let time = Duration::from_millis(length * 8_000 / bps).min(wanted.position.duration);
-            Pace { began_at, length, time, sent: 0 }
-        });
+            let time = state.downlink.rate.time_for(length, duration).min(duration);
+            self.pace = Some(Pace { began_at: wanted.began_at, length, time, sent: 0 });
+        }
     }
 
     pub(super) fn on_sent(&mut self, length: u64) {
@@ -151,6 +150,9 @@ impl Transfer {
             }
         }
         self.witness.take().into_iter().for_each(|witness| witness.testify(state));
+        if let Some((length, sent_at)) = self.rest {
+            state.downloaded(length, state.now - sent_at);
+        }
         state.commands.push_back(Command::End(id));
         Poll::Ready(())
     }
@@ -169,12 +171,15 @@ impl Transfer {
     }
 
     fn next(&mut self, state: &mut State) -> Poll<Result<Bytes, Stop>> {
+        if let Some(bytes) = self.beginning.pop_front() {
+            return Poll::Ready(Ok(bytes));
+        }
         match &mut self.source {
-            Source::Tree(arrival, usual) => {
+            Source::Tree(arrival, watchdog) => {
                 let is_over = arrival.poll(state).is_ready();
                 let Some(chunk) = arrival.chunks.front() else {
                     if !is_over {
-                        ready!(state.at(arrival.grown_at + patience(state, *usual)));
+                        ready!(state.at(arrival.grown_at + *watchdog));
                     }
                     return Poll::Ready(Err(Stop::Failed));
                 };
@@ -243,7 +248,10 @@ impl Witness {
 
     fn testify(self, state: &mut State) {
         let body = joined(&self.pieces);
-        state.rate.measured(self.length, state.now - self.answered_at, state.now);
+        state.speeds.measured(self.length, state.now - self.answered_at);
+        if self.wanted.position.kind == TrackKind::Variant {
+            state.downloaded(self.length, state.now - self.sent_at);
+        }
         state.bypassed_objects += u64::from(self.wanted.overdue.is_some());
         if state.store.is_some() {
             self.tell(state, &body);
@@ -262,7 +270,7 @@ impl Witness {
         if let Some(newest) = &wanted.overdue {
             state.note(Notice::Bypassed(bypassed(wanted, newest, body)));
         }
-        if !wanted.is_near_live() {
+        if !wanted.is_near_live() && !state.downlink.is_narrow {
             state.tell(Event::PlayerLoaded(body.clone()));
         }
         state.note(Notice::Played);

@@ -1,7 +1,7 @@
 //! Asks the matcher what a request means, and waits for a descriptor that is still to come.
 
 use std::sync::Arc;
-use std::task::{Poll, ready};
+use std::task::Poll;
 use std::time::Duration;
 
 use espalier_media::{Descriptor, MasterHeader, ObjectKey, dash};
@@ -16,27 +16,26 @@ use crate::whole_ms;
 /// By how many target durations a signer may be ahead of the viewer's playlist, or behind it.
 const SIGNER_LAG: u32 = 2;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Question {
-    until: Duration,
     /// The store's revision at the last answer, and the newest descriptor then.
     asked: Option<(u64, Arc<Descriptor>)>,
 }
 
 impl Question {
-    /// The answer is [`Verdict::Wait`] only if the descriptor has not come by this time, or will not.
-    pub(super) fn new(until: Duration) -> Self {
-        Self { until, asked: None }
+    /// Returns the descriptor whose successor was last awaited.
+    pub(super) fn newest(&self) -> Option<Arc<Descriptor>> {
+        self.asked.as_ref().map(|(_, newest)| Arc::clone(newest))
     }
 
-    /// Returns no verdict if the tree does not have the request's track.
+    /// Returns no verdict if the tree does not have the request's track, and [`Verdict::Wait`] only if the
+    /// descriptor will not come. The caller limits the wait.
     pub(super) fn poll(&mut self, state: &mut State, wanted: &Wanted) -> Poll<Option<Verdict>> {
         let Some(revision) = state.store.as_ref().map(|store| store.revision) else {
             return Poll::Ready(None);
         };
-        if let Some((_, newest)) = self.asked.as_ref().filter(|(known, _)| *known == revision) {
-            ready!(state.at(self.until));
-            return Poll::Ready(Some(Verdict::Wait(Arc::clone(newest))));
+        if self.asked.as_ref().is_some_and(|(known, _)| *known == revision) {
+            return Poll::Pending;
         }
         let verdict = decide(state, wanted);
         let Some(Verdict::Wait(newest)) = &verdict else { return Poll::Ready(verdict) };
@@ -48,13 +47,13 @@ impl Question {
             return Poll::Ready(verdict);
         }
         self.asked = Some((revision, Arc::clone(newest)));
-        self.poll(state, wanted)
+        Poll::Pending
     }
 }
 
 /// Returns whether no descriptor will soon follow the `newest`. The relay engine cannot tell a failed signer
 /// from an origin that lists nothing new, as behind a cache. But the viewer's own playlist shows it.
-fn is_signer_silent(state: &State, playlist: &str, newest: ObjectKey) -> bool {
+pub(super) fn is_signer_silent(state: &State, playlist: &str, newest: ObjectKey) -> bool {
     let Some(store) = &state.store else { return true };
     let has_origin_resumed = || {
         let listing = &state.playlists.catalogue.renditions.get(playlist)?.listing;
@@ -98,7 +97,8 @@ fn decide(state: &mut State, wanted: &Wanted) -> Option<Verdict> {
     let has_proved = matcher.weigh(signed, |body, objects| store.equal(body, objects));
     let is_proving = has_proved && !matcher.lacks_ranges && matcher.proven_url().is_some();
     let verdict = matcher.decide(&request, &objects);
-    let is_free = objects.last().is_none_or(|last| last.is_unread || store.is_silent(last.key));
+    let is_free = state.downlink.is_narrow
+        || objects.last().is_none_or(|last| last.is_unread || store.is_silent(last.key));
     if is_proving {
         state.player.presence.proved();
     } else if is_free || is_early(store, &objects, position, &verdict) {

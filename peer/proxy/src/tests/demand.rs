@@ -1,11 +1,11 @@
-//! Tests what is inferred from a player's requests and downloads.
+//! Tests what is inferred from a player's requests.
 
 use std::time::Duration;
 
 use espalier_media::{ObjectKey, TrackIndex, TrackKind};
 
 use crate::demand::{Demand, Position};
-use crate::{presence, rate};
+use crate::presence;
 
 const S: Duration = Duration::from_secs(1);
 
@@ -52,19 +52,6 @@ fn demand_follows_renditions_and_positions() {
         let (wanted, buffer, latency) = after(requests);
         assert_eq!((&*wanted, buffer, latency), expected, "{name}");
     }
-}
-
-#[test]
-fn the_rate_follows_the_cdn_and_is_probed_while_it_limits_the_player() {
-    let (mut rate, now) = (rate::Rate::default(), Duration::from_secs(100));
-    for (seconds, bps) in [(1, 8_000_000), (8, 8_000_000), (8, 1_000_000), (2, 4_000_000)] {
-        rate.measured(1_000_000, S * seconds, now);
-        assert_eq!(rate.bps(), Some(bps));
-    }
-    assert_eq!(
-        [1_000_000, 3_000_000, 3_000_000].map(|top| rate.takes_probe(top, now + S * 10)),
-        [false, true, false]
-    );
 }
 
 #[test]
