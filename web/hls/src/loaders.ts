@@ -3,10 +3,9 @@ import {
   joined,
   leadsElsewhere,
   sendsCookies,
+  type Asking,
   type Pending,
-  type PlayerRequest,
   type Reply,
-  type Sendable,
   type Supply,
 } from "@espalier/client/internal";
 import type Hls from "hls.js";
@@ -23,7 +22,7 @@ import type { Request } from "./hooks.js";
 import { PlainLoader, type Callbacks, type Resolve } from "./plain_loader.js";
 import { renditionOf, trackOf } from "./renditions.js";
 
-/** How often the progress of a fragment is judged, in ms. */
+/** How often the progress of a fragment is reported, in ms. */
 const WATCH_MS = 250;
 
 /** What the loaders of one player share. */
@@ -72,31 +71,32 @@ class FragmentLoader extends PlainLoader {
         super.load(context, configuration, this.observed(context, callbacks));
       }
     };
-    [this.context, this.waiting] = [context, callbacks];
+    this.context = context;
+    this.waiting = callbacks;
     this.pending = this.ask(context, take);
     take({ type: this.pending ? "wait" : "cdn" });
-    // While the viewer receives nothing, hls.js sees the connection as it is, and its own rules apply.
-    const isShared = this.pending && !this.player.supply()?.proxy.reception.pause;
-    if (isShared && !context.part && (context.frag.type as string) === "main")
-      this.watching = setInterval(this.abandonIfSlow.bind(this, context), WATCH_MS);
+    if (this.pending && !context.part && (context.frag.type as string) === "main")
+      this.watching = setInterval(this.reportProgress.bind(this, context), WATCH_MS);
   }
 
-  /**
-   * Gives a fragment up if the connection has become too narrow for it. hls.js notices that late, because
-   * the request has first waited for the tree, and it never abandons one for the lowest rendition.
-   */
-  private abandonIfSlow({ frag }: FragmentLoaderContext): void {
-    const [{ hls, supply }, { loaded, total, loading }] = [this.player, this.stats];
-    const [own, lowest] = [hls.levels[frag.level], hls.levels[hls.minAutoLevel]];
-    if (!own || !lowest || !hls.autoLevelEnabled || supply()?.proxy.reception.pause !== "narrow")
-      return;
-    const seconds = (performance.now() - loading.start) / 1_000;
-    const bps = (loaded * 8) / seconds;
-    const missing = (total * 8 || own.bitrate * frag.duration) - loaded * 8;
-    const isSlow = seconds > frag.duration / 4 && bps < own.bitrate;
-    const isUrgent = missing / bps > timeUntil(frag.start, hls.media) / 2_000;
-    if (own === lowest || !isSlow || !isUrgent || missing < lowest.bitrate * frag.duration) return;
-    hls.bandwidthEstimate = Math.max(bps, lowest.bitrate);
+  /** Switches down if the engine says so. hls.js never abandons a fragment for its lowest rendition. */
+  private reportProgress({ frag }: FragmentLoaderContext): void {
+    const { hls } = this.player;
+    const { loaded, total, loading } = this.stats;
+    const own = hls.levels[frag.level];
+    const lowest = hls.levels[hls.minAutoLevel];
+    if (!own || !lowest || own === lowest || !hls.autoLevelEnabled) return;
+    const bps = this.pending?.abandons({
+      loadedBytes: loaded,
+      totalBytes: total,
+      elapsedMs: performance.now() - loading.start,
+      durationMs: frag.duration * 1_000,
+      bufferMs: timeUntil(frag.start, hls.media),
+      ownBps: own.bitrate,
+      lowestBps: lowest.bitrate,
+    });
+    if (bps === undefined) return;
+    hls.bandwidthEstimate = bps;
     hls.nextAutoLevel = hls.minAutoLevel;
     this.abort();
   }
@@ -113,7 +113,7 @@ class FragmentLoader extends PlainLoader {
     return supply?.deliver(track, this.requestOf(context), reply, find);
   }
 
-  private requestOf(context: FragmentLoaderContext): PlayerRequest & Sendable {
+  private requestOf(context: FragmentLoaderContext): Asking {
     const { url, frag, part, rangeStart = 0, rangeEnd } = context;
     const { hls, resolve, request } = this.player;
     return {
@@ -130,7 +130,8 @@ class FragmentLoader extends PlainLoader {
 
   /** Passes a fragment from the tree to hls.js, which derives the bandwidth from `took`, in ms. */
   private succeed(context: LoaderContext, data: ArrayBuffer, took: number): void {
-    const [{ stats, waiting }, end] = [this, performance.now()];
+    const { stats, waiting } = this;
+    const end = performance.now();
     this.waiting = undefined;
     Object.assign(stats.loading, { start: end - took, first: end - took, end });
     stats.total = stats.loaded;
@@ -146,14 +147,16 @@ class FragmentLoader extends PlainLoader {
 
   /** Returns callbacks that show the CDN's response to the supply, before hls.js sends it to its worker. */
   private observed(asked: FragmentLoaderContext, callbacks: Callbacks): Callbacks {
-    const [{ frag, url }, { onProgress }] = [asked, callbacks];
+    const { frag, url } = asked;
+    const { onProgress } = callbacks;
     const chunks: Uint8Array[] = [];
     const copying: Callbacks["onProgress"] = (stats, context, data, details) => {
       if (data instanceof ArrayBuffer) chunks.push(new Uint8Array(data.slice(0)));
       onProgress?.(stats, context, data, details);
     };
     const onSuccess: Callbacks["onSuccess"] = (response, stats, ...rest) => {
-      const [{ start, first, end }, supply] = [stats.loading, this.player.supply()];
+      const { start, first, end } = stats.loading;
+      const supply = this.player.supply();
       const body = chunks.length > 0 ? joined(chunks) : response.data;
       const isVariant = (frag.type as string) === "main" && frag.sn !== "initSegment";
       const isRedirected = leadsElsewhere(url, response.url || url);

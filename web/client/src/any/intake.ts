@@ -1,12 +1,9 @@
 /** Passes the page's requests for segments to the supply, from the wrappers or the service worker. */
 import type { ByteRange } from "../media/object.js";
-import { fits, placeOfUrl } from "../media/place.js";
-import type { Descriptor, MasterTrack } from "../media/statement.js";
+import type { MasterTrack } from "../media/statement.js";
 import type { EspalierOptions } from "../options.js";
-import type { PlayerRequest } from "../players/context.js";
-import type { Requested } from "../players/matcher.js";
-import { sendsCookies, type Sendable } from "../players/requests.js";
-import { Supply } from "../players/supply.js";
+import { sendsCookies } from "../players/requests.js";
+import { Supply, type Asking } from "../players/supply.js";
 import type { Wanted } from "./installation.js";
 import { OWN, isOfInterest, type Asked, type Reply, type Report } from "./messages.js";
 import type { Screen } from "./screen.js";
@@ -22,8 +19,6 @@ export class Intake {
   readonly supply: Supply;
   /** The player's last request for the channel. */
   private model: Asked | undefined;
-  /** For each kind of track, the first request behind live whose segment was signed. */
-  private readonly witnesses = new Map<string, Requested>();
 
   constructor(
     options: EspalierOptions,
@@ -34,7 +29,9 @@ export class Intake {
 
   /** How requests for segments are recognized. */
   get places(): Wanted {
-    const [{ tracks }, endings, folders] = [this.supply.proxy, new Set(ENDINGS), new Set<string>()];
+    const { tracks } = this.supply.proxy;
+    const endings = new Set(ENDINGS);
+    const folders = new Set<string>();
     for (const { uri } of tracks.all.flatMap((track) => tracks.objects(track).slice(-1))) {
       const ending = /\.\w+$/.exec(new URL(uri).pathname)?.[0];
       if (ending === undefined) folders.add(new URL(".", uri).href);
@@ -50,30 +47,16 @@ export class Intake {
     return track || this.supply.proxy.awaits(track) ? this.answer.bind(this, track) : undefined;
   }
 
-  /**
-   * Whether the CDN must answer a request, as it does those of a starting player. The script misses a
-   * recording's first responses, so nothing else would show whether the viewer's CDN has the signed version.
-   */
-  private isWitness(request: Requested, known: MasterTrack | undefined): boolean {
-    const { reception, tracks } = this.supply.proxy;
-    const track = reception.shift.isActive && (known ?? tracks.known(request.url)?.track);
-    if (!track) return false;
-    const place = placeOfUrl(track.index, request.url, request.range);
-    const isSigned = (object: Descriptor): boolean => !object.isUnread && fits(place, object);
-    if (!this.witnesses.has(track.kind) && tracks.objects(track).some(isSigned))
-      this.witnesses.set(track.kind, request);
-    return this.witnesses.get(track.kind) === request;
-  }
-
   private answer(track: MasterTrack | undefined, asked: Asked, port: MessagePort): void {
     const { url, headers, credentials } = asked;
     if (track) this.model = asked;
-    const request: PlayerRequest & Sendable = {
+    const request: Asking = {
       url,
       range: rangeOf(new Headers(headers).get("Range")),
       hasCredentials:
         sendsCookies(url, credentials) || headers.some(([name]) => !GENERAL.test(name)),
-      deadline: () => (this.isWitness(request, track) ? 0 : this.screen.buffer),
+      missesStart: true,
+      deadline: () => this.screen.buffer,
       send: (init: RequestInit) => send(url, init, asked),
     };
     const pass = (reply: Reply): void => {

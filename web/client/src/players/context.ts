@@ -9,10 +9,10 @@ import type { Requested } from "./matcher.js";
 
 /** A request of the player. The shell also uses it as the request's id. */
 export interface PlayerRequest extends Requested {
-  /** Returns the time until the player needs the response. */
-  readonly deadline: () => number;
   /** Whether the player is told how long the response took, so that it need not be paced. */
   readonly isTimeReported?: boolean;
+  /** Whether the front end does not see the first responses of a recording. */
+  readonly missesStart?: boolean;
 }
 
 /** A task for the shell. */
@@ -26,6 +26,10 @@ export type Command<Request extends PlayerRequest = PlayerRequest> =
   | readonly ["want", Request, ObjectKey, withinMs: number]
   /** Read a track's playlist, and report what it has `listed`. */
   | readonly ["list", MasterTrack]
+  /** Tell the relay engine of a download of the player, and the time before and after its head. */
+  | readonly ["measured", bytes: number, latency: number, transfer: number]
+  /** Name this speed in the next check-in. */
+  | readonly ["speed", bps: number]
   | readonly ["fetches", ObjectKey]
   | readonly ["seeks", Place]
   | readonly ["tracks", readonly string[]]

@@ -1,8 +1,6 @@
 /** Follows the tracks that the player requests: one of each kind at a time. Pure; times are in ms. */
+import { UNUSED_SEGMENTS } from "../constants/proxy/demand.js";
 import type { MasterTrack } from "../media/statement.js";
-
-/** After so many segments of other kinds, the player has turned a track off. */
-const UNUSED_SEGMENTS = 5;
 
 export class Demand {
   readonly #current = new Map<MasterTrack["kind"], MasterTrack>();

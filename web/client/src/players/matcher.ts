@@ -19,6 +19,19 @@
  */
 import { findLast, lastOf } from "../compat/arrays.js";
 import {
+  DRIFTED_DATES_MS,
+  EQUAL_DATES_MS,
+  EXAMPLES,
+  FIRST_PAUSE,
+  FOLLOWED,
+  LONGEST_PAUSE,
+  MAX_EVIDENCE,
+  MAX_STRIKES,
+  PROOFS,
+  REPORTED,
+  VOUCHED_PROOFS,
+} from "../constants/proxy/matcher.js";
+import {
   compareKeys,
   isInParts,
   isPlayed,
@@ -28,29 +41,8 @@ import {
 import type { Descriptor } from "../media/statement.js";
 import { byAnalogy, type Difference, type Urls } from "./urls.js";
 
-/** How many equal segments a viewer with credentials needs. A/B watermarks agree in every second one. */
-const PROOFS = 6;
-/** So many are enough for a viewer that samples each segment, once the audience has shown that there is no mark. */
-const VOUCHED_PROOFS = 2;
-/** Each strike of a doubt asks for as many more, up to so many strikes. */
-const MAX_STRIKES = 4;
-/**
- * The signer may read nothing while a viewer stays out of the tree, so the viewer tries again after a pause of so
- * many requests. It doubles with each try. Each strike after the first adds the longest one.
- */
-const PAUSE = { first: 4, longest: 64 };
-/** The viewer reports a doubt for at least so many requests, so that the finding outlasts a try. */
-const REPORTED = 30;
 /** How many of a track's newest objects are searched. */
 const SEARCHED = 512;
-/** How many responses are kept until their objects are signed. */
-const MAX_EVIDENCE = 8;
-/** Dates within the first of these times are equal. Up to the second they may have drifted. In ms. */
-const DATES = { equal: 1_000, drifted: 10_000 };
-/** How many of the newest objects show how a track's names change. */
-const EXAMPLES = 4;
-/** A player follows the live edge if it has had one of so many newest segments. */
-const FOLLOWED = 3;
 
 export interface Requested {
   readonly url: string;
@@ -128,7 +120,7 @@ export class Matcher {
   get staysOut(): boolean {
     if (!this.#doubt) return false;
     const { age, strikes, pause } = this.#doubt;
-    return age < (strikes > 1 ? PAUSE.longest * (strikes - 1) : pause);
+    return age < (strikes > 1 ? LONGEST_PAUSE * (strikes - 1) : pause);
   }
 
   /** Whether the viewer gets the signed bytes, but cannot share them for want of samples. */
@@ -214,7 +206,8 @@ export class Matcher {
   /** Compares the responses with what is signed by now. Returns the last request with equal bytes. */
   weigh(track: readonly Descriptor[]): Requested | undefined {
     if (this.#evidence.length === 0) return undefined;
-    const [objects, before] = [current(track), this.#pair];
+    const objects = current(track);
+    const before = this.#pair;
     this.#evidence = this.#evidence.filter((evidence, position, all) => {
       const [equal, another] = objects.filter(evidence.equals);
       // Silence has the same bytes in many segments, which proves nothing.
@@ -373,18 +366,19 @@ export class Matcher {
     this.#isVouched = false;
     if (this.#outdated.includes(evidence)) {
       // Equal bytes have followed, so this only asks for more of them.
-      if (isSuspect) this.#doubt ??= { request, strikes: 1, pause: PAUSE.first, age: Infinity };
+      if (isSuspect) this.#doubt ??= { request, strikes: 1, pause: FIRST_PAUSE, age: Infinity };
       return true;
     }
     if (isSuspect) this.#raiseDoubt(request);
-    [this.#pair, this.#proofs] = [undefined, 0];
+    this.#pair = undefined;
+    this.#proofs = 0;
     return true;
   }
 
   #raiseDoubt(request: Requested): void {
-    let { strikes, pause } = this.#doubt ?? { strikes: 1, pause: PAUSE.first };
+    let { strikes, pause } = this.#doubt ?? { strikes: 1, pause: FIRST_PAUSE };
     if (this.#doubt && this.#proofs > 0) strikes += 1;
-    else if (this.#doubt && !this.staysOut) pause = Math.min(pause * 2, PAUSE.longest);
+    else if (this.#doubt && !this.staysOut) pause = Math.min(pause * 2, LONGEST_PAUSE);
     this.#doubt = { request, strikes, pause, age: 0 };
   }
 }
@@ -420,7 +414,7 @@ const later = ({ dateMs = NaN }: Requested, { key, programDateTimeMs }: Descript
   key.kind === "segment" ? dateMs - (programDateTimeMs ?? NaN) : NaN;
 
 const isSameDate = (request: Requested, object: Descriptor): boolean =>
-  Math.abs(later(request, object)) <= Math.min(DATES.equal, object.durationMs / 2);
+  Math.abs(later(request, object)) <= Math.min(EQUAL_DATES_MS, object.durationMs / 2);
 
 /**
  * Whether the name cannot mean a newer file. Packagers use names again, in a cycle or after a restart. The
@@ -434,7 +428,7 @@ function isCertain(
 ): boolean {
   if (isSameDate(request, object)) return true;
   const isOldest = object.key.sequence === objects[0]?.key.sequence;
-  if (isPast || isOldest || Math.abs(later(request, object)) > DATES.drifted) return false;
+  if (isPast || isOldest || Math.abs(later(request, object)) > DRIFTED_DATES_MS) return false;
   const played = objects.filter(({ key }) => isPlayed(key));
   const names = new Set(played.map(({ uri, byteRange }) => `${uri} ${byteRange?.offset ?? 0}`));
   return names.size === played.length;

@@ -20,7 +20,8 @@ export async function equalTo(body: ArrayBuffer): Promise<(object: Descriptor) =
 }
 
 function hashes(body: ArrayBuffer, kind: ObjectKind): Promise<Uint8Array[]> {
-  const [bytes, size] = [new Uint8Array(body), chunkSize(kind)];
+  const bytes = new Uint8Array(body);
+  const size = chunkSize(kind);
   const all = Array.from({ length: Math.ceil(bytes.length / size) }, async (_, index) => {
     const chunk = bytes.subarray(index * size, (index + 1) * size);
     // Pages without TLS have no WebCrypto.

@@ -3,43 +3,55 @@
  * bytes answer it, or the player's CDN. Pure; times are in ms.
  *
  * Its shell, `Supply`, passes events to {@link ProxyEngine.handle}, calls {@link ProxyEngine.tend} afterwards
- * and at each timeout, and executes the commands. The native viewer has an engine of the same shape, and both
- * run `proto/conformance/proxy.json`.
+ * and at each timeout, and executes the commands. The engine looks at what the relay engine holds, but never at the
+ * player or the clock. The native viewer has the same rules, and both run `proto/conformance/proxy.json`.
  */
 import { lastOf } from "../compat/arrays.js";
 import { PARTS } from "../constants/model/ids.js";
+import { GLANCE } from "../constants/proxy/patience.js";
 import type { Publication } from "../engine/types.js";
 import { isInParts } from "../media/object.js";
-import { fits, placeOfUrl } from "../media/place.js";
 import type { MasterTrack } from "../media/statement.js";
+import { Participation } from "../membership/participation.js";
 import type { Command, Context, PlayerRequest } from "./context.js";
 import { Delivery, type Outcome } from "./delivery.js";
+import { abandonsAt, type Progress } from "./downlink.js";
+import { bufferOf, isStarting, type Exchange } from "./exchange.js";
+import { Hold } from "./hold.js";
 import { Matcher, type Evidence, type Requested } from "./matcher.js";
 import { Rate } from "./rate.js";
 import { Reception, type Rendition } from "./reception.js";
-import { STARTING_MS, isEarly } from "./time_shift.js";
 import { Tracks } from "./tracks.js";
 import { Urls } from "./urls.js";
-import { Participation } from "../membership/participation.js";
 
-/** How often a delivery looks at the player's deadline. A request that is held looks twice as often. */
-const GLANCE_MS = 100;
 /** How many requests from before the viewer joined show what the player plays. */
 const RECENT = 16;
-/** How long a request waits for the session and its track while the origin is full. */
-const HOLD_MS = 3_000;
+/** How much later the downloads of a starting player are shared, so that its first frame comes first. */
+const FIRST_FRAME = 500;
+/** The time of a shorter download is mostly latency. */
+const TELLING_BYTES = 1 << 18;
+/** How a CDN says that it does not have a file for this viewer. */
+const REFUSALS = [401, 403, 404, 410];
 
 export type OfKind = Pick<MasterTrack, "kind">;
 
 export type Event =
-  /** Without a track, the request is held until the relay engine receives one, or has reached its position. */
-  | readonly ["request", PlayerRequest, MasterTrack | undefined, (Rendition | undefined)?]
+  /** The track is the result of {@link ProxyEngine.requested}. */
+  | readonly [
+      "request",
+      PlayerRequest,
+      bufferMs: number,
+      MasterTrack | undefined,
+      (Rendition | undefined)?,
+    ]
+  /** The player needs the response within this time. Without such news, the engine assumes that it plays on. */
+  | readonly ["buffer", PlayerRequest, bufferMs: number]
   | readonly ["abandoned" | "refused", PlayerRequest]
   /** There are no samples if the CDN ignores `Range`. */
   | readonly ["sampled", PlayerRequest, readonly Uint8Array[] | undefined]
   | readonly ["completed", PlayerRequest, isComplete: boolean]
-  /** The player has downloaded so many bytes in so much time. */
-  | readonly ["downloaded", bytes: number, ms: number]
+  /** The player has downloaded so many bytes of video in `ms`, of which `bodyMs` were for the body. */
+  | readonly ["downloaded", bytes: number, ms: number, bodyMs: number]
   /** A response of the CDN is being hashed, and will be `observed`. */
   | readonly ["hashing", Requested]
   | readonly ["observed", OfKind, Evidence]
@@ -49,49 +61,34 @@ export type Event =
   /** The page has named another channel. */
   | readonly ["changed"];
 
-/** An open request. It is held until it has a delivery. */
-interface Exchange {
-  readonly beganAt: number;
-  readonly rendition: Rendition | undefined;
-  glanceAt: number;
-  track?: MasterTrack;
-  delivery?: Delivery;
-  isSought?: boolean;
-}
-
-/** What became of a request that went to the CDN. */
-export interface Passed {
-  readonly track: MasterTrack;
-  readonly delivery: Delivery;
-  /** Whether the player had not begun to play. */
-  readonly isStarting: boolean;
-  endedAt: number;
+/** What the shell does with a response of the CDN. */
+export interface Uses {
+  /** Hash it as evidence about this track. */
+  readonly hashedFor?: OfKind | undefined;
+  /** Pass it to the relay engine after this time. */
+  readonly sharedAfter?: number | undefined;
 }
 
 export class ProxyEngine {
   readonly urls = new Urls();
   reception: Reception;
   participation = new Participation();
-  /** What is known of each request that had a delivery. */
-  readonly passed = new WeakMap<PlayerRequest, Passed>();
   readonly #context: Context;
   readonly #rate = new Rate();
   readonly #matchers = new Map<MasterTrack["kind"], Matcher>();
-  readonly #exchanges = new Map<PlayerRequest, Exchange>();
+  readonly #hold: Hold;
+  /** All requests, and those that are not answered yet. */
+  readonly #exchanges = new WeakMap<PlayerRequest, Exchange>();
+  readonly #open = new Set<Exchange>();
   /** Each track's last request that went to the CDN, until the relay engine has been told its object. */
   readonly #atCdn = new Map<string, PlayerRequest>();
-  /** The indices of the player's tracks that the relay engine has begun to receive. */
-  readonly #begun = new Set<number>();
-  readonly #hashing = new Set<Requested>();
   #chunkAt = 0;
-  #hasHeldInVain = false;
-  /** The counters of the last relay engine that has had the master header. Each session has a new one. */
-  #masterOf: object | undefined;
   #hasNewMaster = false;
   #recent: [url: string, rendition: Rendition | undefined][] = [];
 
   constructor(viewer: Context["viewer"], admission: Context["admission"]) {
     this.#context = { now: 0, commands: [], viewer, admission };
+    this.#hold = new Hold(this.#context);
     this.reception = this.#newReception();
   }
 
@@ -129,6 +126,11 @@ export class ProxyEngine {
     return proven.find(Boolean) ?? this.urls.like(url, this.lastUrl);
   }
 
+  /** Whether the relay engine should try an object's signed URL, after this status at the player's. */
+  fallsBack(url: string, ownUrl: string, status: number): boolean {
+    return ownUrl !== url && REFUSALS.includes(status);
+  }
+
   /**
    * Notes a request for a segment that is so many ms `behind` the end of the player's playlist, and follows its
    * track. Returns it if the tree may have the bytes.
@@ -146,34 +148,51 @@ export class ProxyEngine {
     const track = reception.follow(participation, request.url, rendition);
     for (const [kind, matcher] of this.#matchers)
       if (kind === (track?.kind ?? kind)) matcher.requested(request);
-    for (const index of this.#begun)
-      if (!reception.demand.tracks.some((wanted) => wanted.index === index))
-        this.#begun.delete(index);
+    const { begun } = this.#hold;
+    for (const index of begun)
+      if (!reception.demand.tracks.some((wanted) => wanted.index === index)) begun.delete(index);
     return this.#context.viewer.counters && track;
   }
 
   /** Whether a request with this result of {@link requested} should be held. */
   awaits(track: MasterTrack | undefined): boolean {
-    const { viewer, admission } = this.#context;
-    if (this.reception.sharesShifted) return !!track || this.reception.demand.tracks.length === 0;
-    if (this.#hasHeldInVain || !viewer.counters) return false;
-    if (!track) return admission.isNewcomer;
-    return admission.sparesCdn && this.reception.flows(track) && !this.#begun.has(track.index);
+    return this.#hold.awaits(this.reception, track);
+  }
+
+  /** Returns the bandwidth that the player should assume, if it should give a request up for its lowest rendition. */
+  abandons(request: PlayerRequest, progress: Progress): number | undefined {
+    const wasReceiving = this.#exchanges.get(request)?.wasReceiving;
+    return wasReceiving && this.reception.pause === "narrow" ? abandonsAt(progress) : undefined;
+  }
+
+  /** Learns from the CDN's response to a request, whose body took `bodyMs`. */
+  fetched(request: PlayerRequest, bytes: number, bodyMs: number, now: number): Uses {
+    const { track, delivery, endedAt = now, wasStarting } = this.#exchanges.get(request) ?? {};
+    if (!track || !delivery) return {};
+    if (track.kind === "variant") this.handle(["downloaded", bytes, now - endedAt, bodyMs], now);
+    const { sharesShifted, isUnread } = this.reception;
+    const isEvidence = !delivery.isSettled && (sharesShifted || !isUnread);
+    const delay = wasStarting ? FIRST_FRAME : 0;
+    return {
+      hashedFor: isEvidence ? track : undefined,
+      sharedAfter: sharesShifted ? delay : undefined,
+    };
   }
 
   handle(event: Event, now: number): void {
     this.#context.now = now;
-    const delivery = this.#exchanges.get(event[1] as PlayerRequest)?.delivery;
+    const known = this.#exchanges.get(event[1] as PlayerRequest);
+    const exchange = known && this.#open.has(known) ? known : undefined;
+    const delivery = exchange?.delivery;
     switch (event[0]) {
-      case "request": {
-        const [, request, track, rendition] = event;
-        const exchange = { beganAt: now, rendition, glanceAt: now };
-        this.#exchanges.set(request, exchange);
-        if (track) this.#deliver(request, exchange, track);
+      case "request":
+        this.#begin(event[1], event[2], event[3], event[4]);
         break;
-      }
+      case "buffer":
+        if (exchange) exchange.neededAt = now + event[2];
+        break;
       case "abandoned":
-        this.#exchanges.delete(event[1]);
+        if (exchange) this.#open.delete(exchange);
         break;
       case "refused":
         delivery?.refuse();
@@ -182,17 +201,16 @@ export class ProxyEngine {
         delivery?.sampled(event[2]);
         break;
       case "completed":
-        if (delivery) this.#end(event[1], event[2] ? "end" : "cdn");
+        if (exchange) this.#end(exchange, event[2] ? "end" : "cdn");
         break;
       case "downloaded":
-        this.#rate.downloaded(event[1], event[2], now, this.tracks.hasParts);
-        this.reception.measured(this.has("isProving"));
+        this.#measure(event[1], event[2], event[3]);
         break;
       case "hashing":
-        this.#hashing.add(event[1]);
+        this.#hold.hashing.add(event[1]);
         break;
       case "observed":
-        this.#hashing.delete(event[2].request);
+        this.#hold.hashing.delete(event[2].request);
         this.#matcher(event[1]).observe(event[2]);
         break;
       case "listed":
@@ -203,7 +221,7 @@ export class ProxyEngine {
         break;
       case "joined":
         this.reception.bypassed.clear();
-        this.#begun.clear();
+        this.#hold.begun.clear();
         this.participation.begin(now);
         break;
       case "changed":
@@ -221,14 +239,14 @@ export class ProxyEngine {
         reception.follow(this.participation, url, rendition);
     this.#hasNewMaster = false;
     this.#weigh();
-    for (const [request, exchange] of this.#exchanges) {
-      const isDue = now >= exchange.glanceAt;
-      if (isDue) {
-        exchange.glanceAt = now + GLANCE_MS / (exchange.delivery ? 1 : 2);
-        if (exchange.delivery || this.#holds(request, exchange))
-          this.#order(["reply", request, { type: "wait" }]);
+    for (const exchange of this.#open) {
+      this.#chooseWitness(exchange);
+      if (now >= exchange.glanceAt) {
+        exchange.glanceAt = now + GLANCE / (exchange.delivery ? 1 : 2);
+        if (exchange.delivery || this.#holds(exchange))
+          this.#order(["reply", exchange.request, { type: "wait" }]);
       }
-      this.#step(request, exchange);
+      this.#step(exchange);
     }
     this.#weigh();
     reception.tend(this.participation);
@@ -238,8 +256,8 @@ export class ProxyEngine {
   /** When to call {@link tend} without an event, or Infinity. */
   get timeout(): number {
     return Math.min(
-      this.reception.doubtAt,
-      ...[...this.#exchanges.values()].map(({ glanceAt }) => glanceAt),
+      this.reception.downlink.overdueAt,
+      ...[...this.#open].map(({ glanceAt }) => glanceAt),
     );
   }
 
@@ -253,14 +271,14 @@ export class ProxyEngine {
     if (type === "chunk") {
       this.#chunkAt = now;
     } else if (type === "listed") {
-      this.#begun.add(publication.descriptor.key.track % PARTS);
+      this.#hold.begun.add(publication.descriptor.key.track % PARTS);
     } else if (type === "bypass") {
       this.reception.bypassed[publication.active ? "add" : "delete"](
         publication.track.replace("-parts", ""),
       );
     } else if (type === "header" && publication.header.type === "master") {
       this.tracks.master = publication.header;
-      this.#masterOf = viewer.counters;
+      this.#hold.masterOf = viewer.counters;
       this.#hasNewMaster = true;
     } else if (type === "header" && publication.header.type !== "master") {
       if (!isInParts(publication.header.track))
@@ -296,67 +314,68 @@ export class ProxyEngine {
     this.tracks.taken(track, url);
   }
 
+  #measure(bytes: number, ms: number, bodyMs: number): void {
+    const { hasParts } = this.tracks;
+    this.#rate.downloaded(bytes, ms, this.#context.now, hasParts);
+    this.reception.measured(this.has("isProving"));
+    if (bytes >= TELLING_BYTES) this.#order(["speed", (bytes * 8_000) / Math.max(1, ms)]);
+    if (!hasParts) this.#order(["measured", bytes, Math.max(0, ms - bodyMs), bodyMs]);
+  }
+
+  #begin(
+    request: PlayerRequest,
+    bufferMs: number,
+    track: MasterTrack | undefined,
+    rendition: Rendition | undefined,
+  ): void {
+    const { now } = this.#context;
+    const exchange: Exchange = {
+      request,
+      rendition,
+      track,
+      wasReceiving: !this.reception.pause,
+      beganAt: now,
+      neededAt: now + bufferMs,
+      glanceAt: now,
+      endedAt: now,
+    };
+    this.#exchanges.set(request, exchange);
+    this.#open.add(exchange);
+    if (track && !this.awaits(track)) this.#deliver(exchange, track);
+  }
+
+  /** Lets the CDN answer a witness, as it does the requests of a starting player. */
+  #chooseWitness(exchange: Exchange): void {
+    const { shift, tracks } = this.reception;
+    const { request } = exchange;
+    if (!request.missesStart || !shift.isActive) return;
+    const track = exchange.track ?? tracks.known(request.url)?.track;
+    const object = track && tracks.described(track, request);
+    if (track && shift.isWitness(request, track, !!object && !object.isUnread))
+      exchange.neededAt = 0;
+  }
+
   /** Returns whether a request is held on. Otherwise it gets a delivery, or goes to the CDN. */
-  #holds(request: PlayerRequest, exchange: Exchange): boolean {
-    const { tracks, reception } = this;
-    const { now, viewer } = this.#context;
-    const track = reception.follow(this.participation, request.url, exchange.rendition);
-    const waited = now - exchange.beganAt;
-    this.#hasHeldInVain ||= waited > HOLD_MS && !reception.sharesShifted;
-    if (
-      track &&
-      reception.sharesShifted &&
-      !exchange.isSought &&
-      this.#masterOf === viewer.counters
-    ) {
-      exchange.isSought = true;
-      this.#order(["seeks", placeOfUrl(track.index, request.url, request.range)]);
-    }
-    const waits = reception.sharesShifted
-      ? this.#waits(track, request, waited)
-      : this.awaits(track);
-    // A search that has just ended has yet to be followed.
-    const isUnknown =
-      !track && tracks.master && (exchange.rendition ?? (waited > 0 && !reception.isSearching));
-    if (waits && !isUnknown) return true;
-    if (track) this.#deliver(request, exchange, track);
-    else this.#end(request, "cdn");
+  #holds(exchange: Exchange): boolean {
+    const { reception, participation } = this;
+    const track = reception.follow(participation, exchange.request.url, exchange.rendition);
+    exchange.track = track;
+    if (this.#hold.lasts(reception, exchange, participation.segmentMs)) return true;
+    if (track) this.#deliver(exchange, track);
+    else this.#end(exchange, "cdn");
     return false;
   }
 
-  /** Whether a time-shifted request goes on waiting. */
-  #waits(track: MasterTrack | undefined, request: PlayerRequest, waited: number): boolean {
-    if (this.#isStarting(request)) return false;
-    const isDescribed = !!track && this.#describes(track, request);
-    if (this.reception.shift.awaitsDescriptor(isDescribed, this.#context.now)) return true;
-    // The last response may show that the recording was replaced.
-    if (isDescribed && this.#hashing.size > 0) return true;
-    if (!isDescribed || track.kind !== "variant") return false;
-    // A player that notices the wait would choose a lower rendition.
-    const { lower, better } = this.tracks.rung(track);
-    const mayPace = request.isTimeReported ?? (lower ?? better) === undefined;
-    return mayPace && isEarly(request.deadline(), waited, this.participation.segmentMs);
-  }
-
-  #isStarting({ deadline }: PlayerRequest): boolean {
-    return deadline() < STARTING_MS && !this.#context.admission.sparesCdn;
-  }
-
-  #describes(track: MasterTrack, { url, range }: Requested): boolean {
-    const place = placeOfUrl(track.index, url, range);
-    return this.tracks.objects(track).some((object) => fits(place, object));
-  }
-
-  #deliver(request: PlayerRequest, exchange: Exchange, track: MasterTrack): void {
+  #deliver(exchange: Exchange, track: MasterTrack): void {
     const { tracks, reception } = this;
-    const { now } = this.#context;
+    const { request } = exchange;
     const isShifted = reception.shift.isActive;
-    const isStarting = this.#isStarting(request);
-    const pulls = isShifted && !isStarting && this.#describes(track, request);
-    const delivery = new Delivery(this.#context, request, {
+    exchange.wasStarting = isStarting(exchange, this.#context);
+    const pulls = isShifted && !exchange.wasStarting && !!tracks.described(track, request);
+    exchange.glanceAt = this.#context.now + GLANCE;
+    exchange.delivery = new Delivery(this.#context, request, {
       isShifted,
       matcher: this.#matcher(track),
-      rate: this.#rate,
       rung: tracks.rung(track),
       objects: () => tracks.objects(track),
       mayBeFirst: () =>
@@ -367,9 +386,7 @@ export class ProxyEngine {
       chunkAt: () => this.#chunkAt,
       flows: () => (pulls ? reception.sharesShifted : reception.flows(track)),
     });
-    Object.assign(exchange, { track, delivery, glanceAt: now + GLANCE_MS });
-    this.passed.set(request, { track, delivery, isStarting, endedAt: now });
-    if (!isShifted) this.#locate(track, request, delivery);
+    if (!isShifted) this.#locate(track, request, exchange.delivery);
   }
 
   #locate(track: MasterTrack, request: PlayerRequest, { match }: Delivery): void {
@@ -382,35 +399,41 @@ export class ProxyEngine {
       this.participation.begin(this.#context.now);
   }
 
-  #step(request: PlayerRequest, { track, delivery }: Exchange): void {
+  #step(exchange: Exchange): void {
     const { now, admission } = this.#context;
-    const passed = this.passed.get(request);
-    if (!track || !delivery || !passed || delivery.outcome) return;
-    passed.endedAt = now;
-    const outcome = (delivery.outcome = delivery.step());
+    const { request, track, delivery } = exchange;
+    if (!track || !delivery || delivery.outcome) return;
+    const { sparesCdn } = admission;
+    const { rung, isShifted } = delivery.source;
+    exchange.endedAt = now;
+    const outcome = (delivery.outcome = delivery.step({
+      now,
+      rung,
+      sparesCdn,
+      isShifted,
+      rate: this.#rate,
+      bufferMs: bufferOf(exchange, now),
+      hidesWait: !!request.isTimeReported,
+    }));
     if (!outcome) {
-      if (admission.sparesCdn && delivery.match.verdict === "serve") this.participation.begin(now);
+      if (sparesCdn && delivery.match.verdict === "serve") this.participation.begin(now);
       return;
     }
-    this.#learn(track, request, delivery, outcome);
+    this.#learn(exchange, track, delivery, outcome);
     const { sent, tail, match } = delivery;
     // Only the rest of a late segment is fetched, because the connection has no room for bytes twice.
     if (outcome === "late" && sent > 0)
       this.#order(["complete", request, { sent, tail, total: match.object?.length ?? 0 }]);
-    else this.#end(request, outcome === "end" ? outcome : "cdn");
+    else this.#end(exchange, outcome === "tree" ? "end" : "cdn");
   }
 
-  #end(request: PlayerRequest, type: "end" | "cdn"): void {
-    this.#exchanges.delete(request);
-    this.#order(["reply", request, { type }]);
+  #end(exchange: Exchange, type: "end" | "cdn"): void {
+    this.#open.delete(exchange);
+    this.#order(["reply", exchange.request, { type }]);
   }
 
-  #learn(
-    track: MasterTrack,
-    request: PlayerRequest,
-    { match, sent }: Delivery,
-    how: Outcome,
-  ): void {
+  #learn(exchange: Exchange, track: MasterTrack, { match, sent }: Delivery, how: Outcome): void {
+    const { request } = exchange;
     const { reception, tracks, participation } = this;
     const { object, verdict } = match;
     const { now } = this.#context;
@@ -422,8 +445,8 @@ export class ProxyEngine {
     const { isActive, hasEnded } = reception.shift;
     if (!isActive && !hasEnded) participation.linger();
     else if (this.#matcher(track).locate(request, objects))
-      participation.linger(now + request.deadline());
-    if (how === "end") {
+      participation.linger(now + bufferOf(exchange, now));
+    if (how === "tree") {
       this.#taken(track, request.url);
       return;
     }
@@ -431,6 +454,6 @@ export class ProxyEngine {
     // A whole segment from the CDN cannot be compared with parts.
     if (verdict === "cdn" && !isActive && participation.hasFoundNothing(now))
       this.#order(["whole"]);
-    if (!tracks.hasParts) reception.doubt(track, participation.segmentMs);
+    reception.watch(track, participation.segmentMs);
   }
 }

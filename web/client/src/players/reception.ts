@@ -2,13 +2,15 @@
  * Decides what the trees send the viewer: the tracks that its player requests, unless the player is too far
  * behind live or the connection has no bandwidth to spare. The session stays in both cases. Pure.
  */
+import { REACH } from "../constants/proxy/time_shift.js";
 import { NO_TRACK } from "../engine/types.js";
 import { isInParts } from "../media/object.js";
 import type { Descriptor, MasterHeader, MasterTrack } from "../media/statement.js";
 import type { Context } from "./context.js";
 import { Demand } from "./demand.js";
-import { SETTLING_MS, type Rate } from "./rate.js";
-import { REACH_MS, TimeShift } from "./time_shift.js";
+import { Downlink, type Load } from "./downlink.js";
+import type { Rate } from "./rate.js";
+import { TimeShift } from "./time_shift.js";
 import type { Tracks } from "./tracks.js";
 import type { Participation } from "../membership/participation.js";
 
@@ -23,6 +25,7 @@ export type Rendition = (master: MasterHeader) => MasterTrack | undefined;
 export class Reception {
   readonly demand = new Demand();
   readonly shift = new TimeShift();
+  readonly downlink: Downlink;
   /** The tracks whose statements are missing. */
   readonly bypassed = new Set<string>();
   #received: string[] = [];
@@ -31,11 +34,6 @@ export class Reception {
   #withheld: MasterTrack | undefined;
   /** Whether the descriptors show a rewind that the player does not. Its return to live shows only there too. */
   #isBehind = false;
-  #isNarrow = false;
-  /** When a download last showed that the connection limits the player. */
-  #limitedAt = -Infinity;
-  /** When a download beside the tree is so late that the connection must be slow. */
-  doubtAt = Infinity;
   /** The requests whose tracks are searched for, and the tracks at their time if these were still in use. */
   #searches: [url: string, followed: readonly MasterTrack[]][] = [];
   #isTold = false;
@@ -43,14 +41,15 @@ export class Reception {
   constructor(
     private readonly context: Context,
     readonly tracks: Tracks,
-    private readonly rate: Rate,
+    rate: Rate,
   ) {
+    this.downlink = new Downlink(rate);
     this.#update();
   }
 
   /** Why the viewer receives nothing for now. */
   get pause(): "behind" | "narrow" | undefined {
-    return this.#isBehind ? "behind" : this.#isNarrow ? "narrow" : undefined;
+    return this.#isBehind ? "behind" : this.downlink.isNarrow ? "narrow" : undefined;
   }
 
   /** The newest object of each of the player's tracks. */
@@ -124,7 +123,7 @@ export class Reception {
       this.demand.requested(track, participation.segmentMs, this.context.now) &&
       !this.#withheld
     )
-      this.rate.fell();
+      this.downlink.rate.fell();
     this.#update();
     return track;
   }
@@ -138,11 +137,7 @@ export class Reception {
         this.#choose(participation, found?.track);
       return false;
     });
-    if (this.context.now >= this.doubtAt) {
-      this.doubtAt = Infinity;
-      this.rate.fell();
-      this.#update();
-    }
+    if (this.context.now >= this.downlink.overdueAt) this.#update();
     if (!this.#isTold) this.context.commands.push(["tracks", this.#received]);
     this.#isTold = true;
   }
@@ -160,8 +155,8 @@ export class Reception {
   }
 
   get #reach(): number {
-    const bps = Math.max(0, ...this.demand.tracks.map((it) => it.bandwidthBps));
-    return Math.min(REACH_MS, (this.context.viewer.memoryBytes * 8_000) / bps || Infinity);
+    const bps = Math.max(0, ...this.demand.tracks.map(({ bandwidthBps }) => bandwidthBps));
+    return Math.min(REACH, (this.context.viewer.memoryBytes * 8_000) / bps || Infinity);
   }
 
   /** Records how far behind live a request is, in ms. A guess can only bring the viewer back. */
@@ -171,42 +166,30 @@ export class Reception {
   }
 
   /** Records that the player downloads a segment beside the tree. If that is slow, the connection is. */
-  doubt(track: MasterTrack, durationMs: number): void {
+  watch(track: MasterTrack, durationMs: number): void {
     const receives = this.flows(track) || this.sharesShifted;
-    if (!receives || this.isUnread || !this.tracks.rung(track).lower) return;
-    const length = (track.bandwidthBps * durationMs) / 8_000;
-    const ms = this.rate.timeFor({ length, durationMs }) + durationMs / 4;
-    this.doubtAt = this.context.now + ms;
+    if (receives && !this.isUnread && !this.tracks.hasParts)
+      this.downlink.watch(this.tracks.rung(track), durationMs, this.context.now);
   }
 
-  /**
-   * Decides anew after a download of the player. Resuming at another moment would bring the segment that
-   * it is loading. A viewer that `isProving` its bytes would get each segment twice. So would one
-   * whose player climbs back after a narrow phase, because it waits for no peer and soon switches again.
-   */
+  /** Decides anew after a download of the player. A viewer that `isProving` its bytes gets each segment twice. */
   measured(isProving: boolean): void {
-    this.doubtAt = Infinity;
-    const fitsTwice = (one: Descriptor): boolean => this.rate.timeFor(one) < one.durationMs / 3;
-    const { now } = this.context;
-    if (this.#isLimited) this.#limitedAt = now;
-    const climbs = (track: MasterTrack): boolean =>
-      this.rate.isClimbing(this.tracks.rung(track), now);
-    const climbsBack = now < this.#limitedAt + SETTLING_MS && this.demand.tracks.some(climbs);
-    this.#isNarrow = climbsBack || (isProving && !this.newest.every(fitsTwice));
+    this.downlink.measured(this.#load, isProving ? this.newest : [], this.context.now);
     this.#update();
   }
 
-  get #isLimited(): boolean {
-    const hasRoom = (track: MasterTrack): boolean => this.rate.hasRoom(this.tracks.rung(track));
-    // Downloads of parts take as long as the encoder does, so they do not show the bandwidth.
-    return !this.demand.tracks.every(hasRoom) && !this.tracks.hasParts;
+  get #load(): Load {
+    const variant = this.demand.tracks.find(({ kind }) => kind === "variant");
+    return {
+      rung: variant ? this.tracks.rung(variant) : { own: 0 },
+      hasParts: this.tracks.hasParts,
+      sparesCdn: this.context.admission.sparesCdn,
+    };
   }
 
   #update(): void {
     const wanted = this.demand.tracks;
-    this.#isNarrow ||= this.#isLimited;
-    // Downloads from a full origin do not show the connection's bandwidth.
-    if (this.context.admission.sparesCdn) this.#isNarrow = false;
+    this.downlink.update(this.#load, this.context.now);
     if (this.#withheld && !wanted.includes(this.#withheld)) wanted.push(this.#withheld);
     const isLive = !this.pause && !this.shift.isActive && wanted.length > 0;
     const names = isLive ? wanted.map(({ name }) => name) : [NO_TRACK];

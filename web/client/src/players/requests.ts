@@ -74,7 +74,8 @@ export async function sendRest(
   reply: (reply: Reply) => void,
   signal: AbortSignal,
 ): Promise<boolean> {
-  let [at, since] = [sent - tail.length, performance.now()];
+  let at = sent - tail.length;
+  let since = performance.now();
   const reader = (await requestRange(request, [at, total], signal))?.body?.getReader();
   for (let read = await reader?.read(); read?.value; read = await reader?.read()) {
     const repeated = read.value.subarray(0, Math.max(0, sent - at));
@@ -82,7 +83,8 @@ export async function sendRest(
       return false;
     // The bytes from the tree came through the same connection.
     const ms = request.isTimeReported ? ((performance.now() - since) * total) / (total - sent) : 0;
-    [at, since] = [at + read.value.length, performance.now()];
+    at += read.value.length;
+    since = performance.now();
     reply({ type: "bytes", body: read.value.slice(repeated.length).buffer, total, ms });
   }
   return at === total;

@@ -4,10 +4,7 @@
  * Equal bytes of earlier segments prove nothing about this one: a regional window or an ad
  * can begin under the same names. So both ends of the segment are read from the viewer's URL.
  */
-
-/** How many bytes are compared at the beginning, where headers come first, and at the end. */
-const HEAD = 2_048;
-const TAIL = 256;
+import { HEAD, TAIL } from "../constants/proxy/jobs/samples.js";
 
 export class Samples {
   readonly ranges: [from: number, to: number][];

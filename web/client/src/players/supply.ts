@@ -5,6 +5,7 @@ import { harmless, type EspalierOptions } from "../options.js";
 import { Viewer } from "../viewer.js";
 import type { Command, PlayerRequest } from "./context.js";
 import { AdmissionClient } from "./admission_client.js";
+import type { Progress } from "./downlink.js";
 import { totalsOf } from "./figures.js";
 import type { Requested } from "./matcher.js";
 import { equalTo } from "./objects.js";
@@ -12,20 +13,23 @@ import { ProxyEngine, type Event, type OfKind } from "./proxy_engine.js";
 import type { Rendition } from "./reception.js";
 import { readExamples, readSamples, sendRest, type Sendable } from "./requests.js";
 
-/** How much later the downloads of a starting player are hashed, in ms, so that its first frame comes first. */
-const FIRST_FRAME_MS = 500;
-/** The time of a shorter download is mostly latency. */
-const TELLING_BYTES = 1 << 18;
-
 /** A request that was passed to {@link Supply.deliver}. */
 export interface Pending {
   readonly cancel: () => void;
+  /** See {@link ProxyEngine.abandons}. */
+  readonly abandons: (progress: Progress) => number | undefined;
   /** Shows the CDN's response, whose body took `ms`. The bytes are read before this returns. */
   readonly fetched: (body: ArrayBuffer, ms: number, isRedirected: boolean) => void;
 }
 
+/** A request, as a front end passes it. */
+export interface Asking extends PlayerRequest, Sendable {
+  /** Returns the time until the player needs the response. */
+  readonly deadline: () => number;
+}
+
 /** A request that the engine knows of. */
-interface Open extends PlayerRequest, Sendable {
+interface Open extends Asking {
   readonly reply: (reply: Reply) => void;
   readonly stop: AbortController;
 }
@@ -43,6 +47,8 @@ export class Supply {
   /** The totals up to which the bytes are attributed, and the time-shifted part of them. */
   #counted = { fromCdn: 0, fromPeers: 0 };
   readonly #shifted = { shiftedFromCdn: 0, shiftedFromPeers: 0 };
+  /** The requests that are not answered yet. */
+  readonly #open = new Set<Open>();
   #isDue = false;
   #timer: ReturnType<typeof setTimeout> | undefined;
 
@@ -111,28 +117,34 @@ export class Supply {
    */
   deliver(
     track: MasterTrack | undefined,
-    request: PlayerRequest & Sendable,
+    request: Asking,
     reply: (reply: Reply) => void,
     rendition?: Rendition,
   ): Pending {
     const open = { ...request, reply, stop: new AbortController() };
-    this.#handle(["request", open, this.proxy.awaits(track) ? undefined : track, rendition]);
+    this.#open.add(open);
+    open.stop.signal.onabort = () => this.#open.delete(open);
+    this.#handle(["request", open, open.deadline(), track, rendition]);
     return {
       cancel: () => {
         open.stop.abort();
         this.#handle(["abandoned", open]);
       },
+      abandons: (progress) => this.proxy.abandons(open, progress),
       fetched: (body, ms, isRedirected) => {
-        const { passed, reception } = this.proxy;
-        const known = passed.get(open);
-        const allMs = performance.now() - (known?.endedAt ?? 0);
-        this.downloaded(body.byteLength, allMs, ms, known?.track.kind === "variant");
-        if (!known) return;
-        if (!known.delivery.isSettled && (reception.sharesShifted || !reception.isUnread))
-          this.#observe(known.track, request, body, isRedirected);
-        if (!reception.sharesShifted) return;
+        const { byteLength } = body;
+        const { hashedFor, sharedAfter } = this.proxy.fetched(
+          open,
+          byteLength,
+          ms,
+          performance.now(),
+        );
+        this.count(byteLength);
+        this.#tendSoon();
+        if (hashedFor) this.#observe(hashedFor, request, body, isRedirected);
+        if (sharedAfter === undefined) return;
         const share = this.viewer.playerLoaded.bind(this.viewer, new Uint8Array(body.slice(0)));
-        setTimeout(share, known.isStarting ? FIRST_FRAME_MS : 0);
+        setTimeout(share, sharedAfter);
       },
     };
   }
@@ -152,11 +164,7 @@ export class Supply {
   /** Records a download of the player that took `ms`, of which `bodyMs` were for the body. */
   downloaded(bytes: number, ms: number, bodyMs: number, isVariant: boolean): void {
     this.count(bytes);
-    if (!isVariant) return;
-    if (bytes >= TELLING_BYTES) this.admission.downloadBps = (bytes * 8_000) / Math.max(1, ms);
-    this.#handle(["downloaded", bytes, ms]);
-    if (!this.proxy.tracks.hasParts)
-      this.viewer.playerMeasured(bytes, Math.max(0, ms - bodyMs), bodyMs);
+    if (isVariant) this.#handle(["downloaded", bytes, ms, bodyMs]);
   }
 
   count(bytes: number): void {
@@ -178,7 +186,9 @@ export class Supply {
   readonly #tend = (): void => {
     const { proxy } = this;
     this.#isDue = false;
-    for (const command of proxy.tend(performance.now())) this.#execute(command as Command<Open>);
+    const now = performance.now();
+    for (const open of this.#open) proxy.handle(["buffer", open, open.deadline()], now);
+    for (const command of proxy.tend(now)) this.#execute(command as Command<Open>);
     this.viewer.setFindings(proxy.has("isMarked"), proxy.has("cannotSample"), proxy.equalSegments);
     this.admission.pause = proxy.reception.pause;
     if (proxy.has("staysOut")) this.admission.obstacle = "marked_per_viewer";
@@ -215,6 +225,12 @@ export class Supply {
           this.#handle(["listed", command[1], urls]);
         });
         break;
+      case "measured":
+        viewer.playerMeasured(command[1], command[2], command[3]);
+        break;
+      case "speed":
+        this.admission.downloadBps = command[1];
+        break;
       case "fetches":
         viewer.playerFetches(command[1]);
         break;
@@ -241,8 +257,6 @@ export class Supply {
   readonly #request = async (url: string, init: RequestInit): Promise<Response> => {
     const own = this.proxy.ownUrl(url);
     const answer = await this.send(own, init);
-    return [401, 403, 404, 410].includes(answer.status) && own !== url
-      ? this.send(url, init)
-      : answer;
+    return this.proxy.fallsBack(url, own, answer.status) ? this.send(url, init) : answer;
   };
 }

@@ -4,6 +4,7 @@
  */
 import { findLast, lastOf } from "../compat/arrays.js";
 import { PARTS } from "../constants/model/ids.js";
+import { fits, placeOfUrl } from "../media/place.js";
 import type { Descriptor, MasterHeader, MasterTrack } from "../media/statement.js";
 import type { Context } from "./context.js";
 import type { Requested } from "./matcher.js";
@@ -49,8 +50,14 @@ export class Tracks {
 
   /** Returns a track's descriptors: those of its whole segments, or else of its parts. */
   objects({ index }: MasterTrack): readonly Descriptor[] {
-    const [whole, parts] = [this.descriptors(index), this.descriptors(index + PARTS)];
-    return whole.length > 0 ? whole : parts;
+    const whole = this.descriptors(index);
+    return whole.length > 0 ? whole : this.descriptors(index + PARTS);
+  }
+
+  /** Returns a descriptor at a request's place. That is no proof that the request means it. */
+  described(track: MasterTrack, { url, range }: Requested): Descriptor | undefined {
+    const place = placeOfUrl(track.index, url, range);
+    return findLast(this.objects(track), (object) => fits(place, object));
   }
 
   rung({ kind, bandwidthBps: own }: MasterTrack): Rung {
@@ -66,7 +73,9 @@ export class Tracks {
     if (!before || !newest) return NaN;
     if (found) return Number(newest.key.sequence - found.key.sequence) * newest.durationMs;
     const steps = (uri: string): number => {
-      const last = findLast(this.urls.differences(uri, newest.uri), (it) => it.field.endsWith("#"));
+      const last = findLast(this.urls.differences(uri, newest.uri), ({ field }) =>
+        field.endsWith("#"),
+      );
       return last ? Number(last.other) - Number(last.own) : 0;
     };
     const byName = (steps(url) / steps(before.uri)) * before.durationMs;
@@ -123,7 +132,7 @@ export class Tracks {
     const last = lastOf(examples);
     if (last === undefined) return Infinity;
     const fields = (one: string): string[] =>
-      this.urls.differences(one, last).map((it) => it.field);
+      this.urls.differences(one, last).map(({ field }) => field);
     const varying = new Set(examples.flatMap(fields));
     const misfits = fields(url).filter((field) => !varying.has(field));
     const inName = misfits.filter((field) => field.startsWith("."));
