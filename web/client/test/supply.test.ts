@@ -175,6 +175,28 @@ test("after steering, samples confirm each segment, and the engine uses the play
   expect(cdn.mock.calls.map(([url]) => url)).toEqual([36, 36, 37].map(other));
 });
 
+test.each([
+  [403, 2],
+  [503, 1],
+])("after a %i at the player's CDN, the engine has tried %i URLs", async (status, tried) => {
+  const { ask, supply, cdn, engineFetches } = tree();
+  const other = (sequence: number) => urlOf(sequence).replace("cdn.", "other.");
+  ask(other(35)).fetched(bytesOf(35).buffer, 10, false);
+  await vi.waitUntil(() => supply.proxy.participation.hasTaken);
+  cdn.mockResolvedValueOnce(new Response(null, { status }));
+  await engineFetches(urlOf(37), {});
+  expect(cdn.mock.calls.map(([url]) => url)).toEqual([other(37), urlOf(37)].slice(0, tried));
+});
+
+test("a request goes on waiting while its player is paused", async () => {
+  const { ask } = tree();
+  const { replies } = ask(urlOf(36), { deadline: () => 2_000 });
+  await pass(3_900);
+  expect(replies).toEqual([]);
+  await pass(100);
+  expect(replies).toEqual([{ type: "cdn" }]);
+});
+
 test("a viewer with a cookie and bytes of its own gets nothing from the tree, and says so", async () => {
   const { ask, sign, hold, viewer } = tree();
   hold(sign(36));

@@ -124,6 +124,26 @@ test.each([
   await vi.waitFor(() => expect(replies.map(({ type }) => type)).toEqual(next));
 });
 
+test.each([
+  [true, ["cdn"]],
+  [false, ["bytes", "end"]],
+])(
+  "if the front end misses the start (%s), the first signed segment gets %j",
+  async (missesStart, first) => {
+    const { ask, sign, hold } = tree();
+    const answers = [];
+    for (const sequence of [36, 37]) {
+      const key = sign(sequence);
+      const { replies } = ask(urlOf(sequence), { behind: FAR, buffer: 20_000, missesStart });
+      await pass(100);
+      hold(key);
+      await pass(0);
+      answers.push(replies.map(({ type }) => type));
+    }
+    expect(answers).toEqual([first, ["bytes", "end"]]);
+  },
+);
+
 test("a request goes to the CDN when the signer retracts its object", async () => {
   const { ask, objects } = tree();
   const { replies } = ask(urlOf(35), { behind: FAR, buffer: 20_000 });
