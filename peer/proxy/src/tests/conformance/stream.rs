@@ -22,6 +22,8 @@ pub(super) struct Stream {
     is_recording: bool,
     /// The step that has listed each object.
     pub(super) listed: Vec<Value>,
+    /// How many further segments a recording lists.
+    pub(super) ahead: usize,
 }
 
 impl Stream {
@@ -31,6 +33,7 @@ impl Stream {
             parts: if case["has_parts"] == true { 4 } else { 1 },
             is_recording: case["is_recording"] == true,
             listed: Vec::new(),
+            ahead: 0,
         }
     }
 
@@ -119,7 +122,9 @@ impl Stream {
             text += "#EXT-X-PART-INF:PART-TARGET=0.5\n";
         }
         let mut discontinuity = &Value::Null;
-        for (number, step) in (1..).zip(&self.listed) {
+        let ahead =
+            std::iter::repeat_n(&Value::Null, if self.is_recording { self.ahead } else { 0 });
+        for (number, step) in (1..).zip(self.listed.iter().chain(ahead)) {
             if std::mem::replace(&mut discontinuity, &step["discontinuity"]) != discontinuity {
                 text += "#EXT-X-DISCONTINUITY\n";
             }

@@ -96,6 +96,7 @@ impl Viewer {
         self.began_at = self.now;
         self.seen = Seen::default();
         self.stream.listed.push(step.clone());
+        self.stream.ahead = 10;
         let rendition = number_of("rendition", 0).try_into().unwrap();
         let number = self.stream.listed.len() as u64 - number_of("behind", 0);
         self.cdn_bps = number_of("cdn_bps", 8_000_000);
