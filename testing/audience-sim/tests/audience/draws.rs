@@ -7,12 +7,8 @@ use espalier_testing_audience_sim::draws::{
 };
 
 /// The draws that still violate a property. `docs/internals/simulators.md` describes their kinds.
-const KNOWN_FAULTS: [(u64, Property); 4] = [
-    (15, Property::SharingComesBack),
-    (42, Property::SharingComesBack),
-    (148, Property::NoLater),
-    (189, Property::NoLater),
-];
+const KNOWN_FAULTS: [(u64, Property); 3] =
+    [(15, Property::SharingComesBack), (42, Property::SharingComesBack), (189, Property::NoLater)];
 
 fn check(draw: &Draw) {
     assert_eq!(draw.check(), [], "{draw}");
