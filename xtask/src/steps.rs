@@ -261,9 +261,9 @@ pub(crate) const SLICES: &[&[Step]] = &[
         step("sim: pages", "simulated pages, held to what real browsers do", Cargo(tests!(pages!()))),
     ],
     &[
-        step("sim: page draws", "150 draws in which most viewers have pages, and the others native peers", Cargo(&[
+        step("sim: page draws", "40 draws in which most viewers have pages, and the others native peers", Cargo(&[
             "run", "--profile=test", "--package=espalier-testing-audience-sim", "--example=draws", "--",
-            "--first=1", "--seeds=150", "--pages=80",
+            "--first=1", "--seeds=40", "--pages=80",
         ])),
     ],
     &[

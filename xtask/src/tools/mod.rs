@@ -121,6 +121,7 @@ const TOOLS: &[Tool] = &[
     Tool { program: "unshare", from: Debian("util-linux"), needed: Test, why: "network namespaces without root" },
     Tool { program: "nsenter", from: Debian("util-linux"), needed: Test, why: "programs inside network namespaces" },
     Tool { program: "chromium", from: Debian("chromium"), needed: Test, why: "viewers and the dashboard in a browser" },
+    Tool { program: "chromium-headless-shell", from: Debian("chromium-headless-shell"), needed: Slices, why: "a crowd of browsers" },
     Tool { program: "firefox-esr", from: Debian("firefox-esr"), needed: Test, why: "viewers in another browser" },
     Tool { program: "/usr/lib/python3/dist-packages/PyQt5/QtWebEngineWidgets.abi3.so", from: Debian("python3-pyqt5.qtwebengine"), needed: Slices, why: "viewers in Chromium 87" },
     Tool { program: "node", from: NodeJs, needed: Test, why: "the packages for browsers" },

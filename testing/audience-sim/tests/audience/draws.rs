@@ -1,7 +1,8 @@
-//! Holds drawn CDNs, streams and viewers to the four properties. The slice `draws` runs thousands more.
+//! Holds drawn CDNs, streams and viewers to the properties. The slices `sim: draws` and `sim: page draws` run more.
 
 use std::ops::RangeInclusive;
 
+use espalier_testing_audience_sim::FrontEnd;
 use espalier_testing_audience_sim::draws::{
     Act, Ads, Draw, Format, Outage, Property, SecondCdn, Token, Visit,
 };
@@ -20,6 +21,7 @@ fn check_seeds(seeds: RangeInclusive<u64>) {
         let violations = draw.check();
         let known =
             KNOWN_FAULTS.iter().filter(|(known, _)| *known == seed).map(|(_, property)| property);
+        assert!(violations.iter().all(|violation| violation.kind.is_some()), "{violations:?}");
         let found = violations.iter().map(|violation| &violation.property);
         assert!(found.eq(known), "seed {seed}: {draw}: {violations:?}");
     }
@@ -48,6 +50,27 @@ fn the_second_hundred_draws_have_only_the_known_faults() {
 #[test]
 fn a_plain_stream_is_shared() {
     check(&watching());
+}
+
+#[test]
+fn a_plain_stream_is_shared_by_the_adapter_the_script_and_native_peers() {
+    let mut draw = watching();
+    draw.visits[0].page = Some(FrontEnd::Adapter);
+    draw.visits[2].page = Some(FrontEnd::Script);
+    check(&draw);
+}
+
+#[test]
+fn pages_keep_a_watermark_and_a_regional_programme() {
+    let marked = Draw { token: Token::Cookie, is_watermarked: true, ..watching() };
+    let regional = Draw { token: Token::Query, regional: Some(26..42), ..watching() };
+    for mut draw in [marked, regional] {
+        draw.visits.truncate(2);
+        draw.visits[0].page = Some(FrontEnd::Adapter);
+        draw.visits[1].page = Some(FrontEnd::Script);
+        let violations = draw.check();
+        assert!(violations.iter().all(|violation| violation.kind.is_some()), "{violations:?}");
+    }
 }
 
 #[test]
