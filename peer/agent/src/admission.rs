@@ -1,11 +1,12 @@
-//! Checks in at the origin's budget, and follows the answer: whether to share, and whether to wait.
-//!
-//! Invariant: a viewer that gets no answer plays, and shares if it may.
+//! The shell of [`Admission`]. It calls the origin's budget, and passes the answer on to the proxy.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use espalier_peer_proxy::Event;
+use espalier_peer_proxy::membership::{
+    ANSWER_TIMEOUT, Admission, CheckIn, Offer, Verdict, Visitor,
+};
 use espalier_proto::v1;
 use espalier_proto::v1::origin_service_client::OriginServiceClient;
 use tokio::time::{Instant, sleep, timeout};
@@ -16,108 +17,90 @@ use crate::endpoint::authorized;
 use crate::endpoints::Endpoints;
 use crate::proxy::Proxy;
 
-/// How long a node may take to answer, and the pause after it has not.
-const ANSWER: Duration = Duration::from_secs(3);
-const AGAIN: Duration = Duration::from_secs(5);
-/// How long a viewer counts while its player has yet to begin.
-const EXPECTED: Duration = Duration::from_secs(10);
-
 /// What a viewer can change while it plays.
-pub(crate) struct Offer {
+pub(crate) struct Caller {
     pub(crate) token: String,
-    /// The upload that it offers; `None` if it has not agreed to share.
-    pub(crate) upload_bps: Option<u64>,
-    /// Whether a node may learn that it watches.
-    pub(crate) may_call: bool,
+    pub(crate) offer: Offer,
+    /// Whether a node may learn that it watches, even if it does not agree to share now.
+    pub(crate) is_known: bool,
 }
 
-pub(crate) struct Admission {
+pub(crate) struct AdmissionClient {
     proxy: Arc<Proxy>,
     nodes: Endpoints,
     client: Option<OriginServiceClient<Channel>>,
-    /// What the last call has said, or the first one will.
-    request: v1::CheckInRequest,
+    channel: String,
+    peer: String,
 }
 
-impl Admission {
+impl AdmissionClient {
     pub(crate) fn new(config: &AgentConfig, nodes: Endpoints, proxy: Arc<Proxy>) -> Self {
-        let (channel, peer) = (config.channel.clone(), config.peer.to_string());
-        let request = v1::CheckInRequest { channel, peer, ..Default::default() };
-        Self { proxy, nodes, client: None, request }
+        let channel = config.channel.clone();
+        Self { proxy, nodes, client: None, channel, peer: config.peer.to_string() }
     }
 
     /// Never returns.
-    pub(crate) async fn run(mut self, offer: impl Fn() -> Offer) {
-        let mut expected_until = Instant::now() + EXPECTED;
-        // The node wants another call only if the viewer joins or leaves the trees.
-        let mut is_settled = false;
+    pub(crate) async fn run(mut self, caller: impl Fn() -> Caller) {
+        let started = Instant::now();
+        let mut admission = Admission::new(Duration::ZERO);
         loop {
-            let offer = offer();
-            if is_settled && self.outside(&offer) == self.request.outside {
-                sleep(AGAIN).await;
+            let caller = caller();
+            let visitor = self.visitor(&caller);
+            let Some(check_in) = admission.check_in(&visitor, started.elapsed()) else {
+                sleep(admission.interval(&visitor)).await;
                 continue;
-            }
-            let is_playing = self.proxy.presence(|presence, now| presence.is_playing(now));
-            if !offer.may_call || !is_playing && Instant::now() > expected_until {
-                sleep(AGAIN / 10).await;
-                continue;
-            }
-            let unanswered = v1::CheckInResponse {
-                again_ms: crate::whole_ms(AGAIN).try_into().unwrap_or(0),
-                needed: self.proxy.verdict.borrow().is_none_or(|last| last.needed),
-                ..Default::default()
             };
-            let answer = timeout(ANSWER, Box::pin(self.call(offer))).await.ok().flatten();
+            let call = Box::pin(self.call(check_in, &caller.token));
+            let answer = timeout(ANSWER_TIMEOUT, call).await.ok().flatten();
             if answer.is_none() {
                 self.client = None;
                 self.nodes.advance();
             }
-            let verdict = answer.unwrap_or(unanswered);
+            let verdict = admission.answered(answer, started.elapsed());
             self.follow(verdict);
-            is_settled = verdict.again_ms == 0;
-            if verdict.place > 0 {
-                expected_until = Instant::now() + EXPECTED;
-            }
-            sleep(Duration::from_millis(verdict.again_ms.into())).await;
+            sleep(verdict.again).await;
         }
     }
 
-    /// Returns why the viewer has no session; nothing if it has one.
-    fn outside(&self, offer: &Offer) -> &'static str {
-        if offer.upload_bps.is_none() {
-            "no_consent"
-        } else if self.proxy.is_in_tree() {
-            ""
-        } else if self.proxy.statistics().stays_out {
-            "marked_per_viewer"
-        } else {
-            "no_session"
+    fn visitor(&self, caller: &Caller) -> Visitor {
+        let statistics = self.proxy.statistics();
+        Visitor {
+            offer: caller.offer,
+            is_known: caller.is_known,
+            is_watching: self.proxy.presence(|presence, now| presence.is_playing(now)),
+            has_session: self.proxy.is_in_tree(),
+            is_paused: statistics.stays_out || statistics.cannot_sample,
+            obstacle: statistics.stays_out.then_some("marked_per_viewer"),
+            bytes_from_cdn: statistics.plain_bytes,
+            download_bps: statistics.download_bps,
         }
     }
 
-    async fn call(&mut self, offer: Offer) -> Option<v1::CheckInResponse> {
+    async fn call(&mut self, check_in: CheckIn, token: &str) -> Option<Verdict> {
         if self.client.is_none() {
             self.client =
                 Some(self.nodes.current().connect(OriginServiceClient::with_origin).await.ok()?);
         }
-        let own = self.proxy.statistics();
-        let has_downloaded = own.plain_bytes > self.request.bytes_from_cdn;
-        self.request = v1::CheckInRequest {
-            agreed: offer.upload_bps.is_some(),
-            upload_bps: offer.upload_bps.unwrap_or(0),
-            in_tree: self.proxy.is_in_tree() && !own.stays_out && !own.cannot_sample,
-            outside: self.outside(&offer).to_owned(),
-            bytes_from_cdn: own.plain_bytes,
-            download_bps: if has_downloaded { own.download_bps } else { 0 },
-            ..std::mem::take(&mut self.request)
+        let request = v1::CheckInRequest {
+            channel: self.channel.clone(),
+            peer: self.peer.clone(),
+            agreed: check_in.agreed,
+            upload_bps: check_in.upload_bps,
+            admitted: check_in.admitted,
+            can_lower: false,
+            in_tree: check_in.in_tree,
+            bytes_from_cdn: check_in.bytes_from_cdn,
+            download_bps: check_in.download_bps,
+            place: check_in.place,
+            outside: check_in.outside.to_owned(),
         };
-        let request = authorized(self.request.clone(), &offer.token).ok()?;
-        Some(self.client.as_mut()?.check_in(request).await.ok()?.into_inner())
+        let request = authorized(request, token).ok()?;
+        let answer = self.client.as_mut()?.check_in(request).await.ok()?.into_inner();
+        let again = Duration::from_millis(answer.again_ms.into());
+        Some(Verdict { again, is_needed: answer.needed, place: answer.place })
     }
 
-    fn follow(&mut self, verdict: v1::CheckInResponse) {
-        self.request.place = verdict.place;
-        self.request.admitted |= verdict.place == 0;
+    fn follow(&self, verdict: Verdict) {
         let before = self.proxy.verdict.send_replace(Some(verdict));
         if verdict.place != before.map_or(0, |before| before.place) {
             match verdict.place {
@@ -125,6 +108,6 @@ impl Admission {
                 place => tracing::info!(place, "the origin is full, so this viewer waits"),
             }
         }
-        self.proxy.handle(Event::Needed(verdict.needed && verdict.place == 0));
+        self.proxy.handle(Event::Needed(verdict.shares()));
     }
 }

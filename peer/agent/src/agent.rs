@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use axum::serve::ListenerExt as _;
 use espalier_peer_core::{PeerId, PeerRole, Snapshot};
+use espalier_peer_proxy::membership::{Consent, Offer};
 use espalier_proto::v1;
 use futures::future::{OptionFuture, join};
 use tokio::net::TcpListener;
@@ -15,7 +16,8 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::admission::{Admission, Offer};
+use crate::DeviceClass;
+use crate::admission::{AdmissionClient, Caller};
 use crate::cdn::Cdn;
 use crate::completed_objects::CompletedObjects;
 use crate::config::AgentConfig;
@@ -270,9 +272,14 @@ fn check_in(
     }
     let nodes = Endpoints::new(&config.orchestrators, config.authorities.clone())?;
     let token = config.token.clone();
-    let upload_bps = Some(if config.role == PeerRole::Consumer { 0 } else { config.upload_bps });
-    let offer = move || Offer { token: token.clone(), upload_bps, may_call: true };
-    Ok(Some(tokio::spawn(Admission::new(config, nodes, Arc::clone(proxy)).run(offer))))
+    let offer = Offer {
+        consent: if config.role == PeerRole::Consumer { Consent::Receive } else { Consent::Share },
+        upload_bps: config.upload_bps,
+        is_mobile: config.profile.device == DeviceClass::Mobile,
+        can_spare: config.profile.can_spare,
+    };
+    let caller = move || Caller { token: token.clone(), offer, is_known: true };
+    Ok(Some(tokio::spawn(AdmissionClient::new(config, nodes, Arc::clone(proxy)).run(caller))))
 }
 
 /// Connects the proxy with a new agent, and starts the local server if there is a `listener`.

@@ -13,7 +13,7 @@ use crate::credentials::Credentials;
 use crate::event::{CallId, DownloadEnd, DownloadId, Event, RequestId};
 use crate::jobs::{CdnCheck, Download, Exchange};
 use crate::matcher::Matcher;
-use crate::presence::Presence;
+use crate::membership::Presence;
 use crate::reception::Reception;
 use crate::state::State;
 use crate::store::Store;
@@ -91,7 +91,7 @@ impl ProxyEngine {
             Event::Unmarked(is_unmarked) => state.matcher(TrackKind::Variant).vouch(is_unmarked),
             Event::Needed(is_needed) => {
                 if std::mem::replace(&mut state.is_spare, !is_needed) {
-                    state.player.presence.proved();
+                    state.player.presence.participation.taken(state.now);
                 }
             }
             Event::Published(publication) => self.on_publication(publication),
@@ -135,6 +135,7 @@ impl ProxyEngine {
         self.state.store = Some(Store::new(self.state.now));
         self.reception = (role != PeerRole::Relay).then(|| Reception::new(&self.state));
         self.check = Some(CdnCheck::default());
+        self.state.player.presence.participation.begin(self.state.now);
     }
 
     fn on_welcome(&mut self, origin: Source, viewer_address_parts: &[String]) {

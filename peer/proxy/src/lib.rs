@@ -37,8 +37,8 @@ mod fallback;
 mod jobs;
 mod listing;
 mod matcher;
+pub mod membership;
 mod patience;
-mod presence;
 mod rate;
 mod reception;
 mod segment_lines;
@@ -62,7 +62,6 @@ pub use event::{
     CallId, CallUpdate, DownloadEnd, DownloadId, Event, Head, PlayerRequest, RequestId,
 };
 pub use failure::Failure;
-pub use presence::{Presence, Unused};
 pub use store::Store;
 pub use urls::server;
 

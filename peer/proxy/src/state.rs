@@ -20,7 +20,7 @@ use crate::demand::Demand;
 use crate::downlink::{Downlink, Load};
 use crate::fallback::Fallback;
 use crate::matcher::Matcher;
-use crate::presence::Presence;
+use crate::membership::Presence;
 use crate::speeds::Speeds;
 use crate::steering::Steering;
 use crate::store::Store;

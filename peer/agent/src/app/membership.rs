@@ -1,4 +1,4 @@
-//! Runs an agent while the terms allow it and the player has a use for it.
+//! The shell of [`App`]: it runs an agent while the terms allow it and the player has a use for it.
 //!
 //! Any change of the terms or the network replaces the agent. The peer's id stays, because it decides
 //! the viewer's group in a rollout or an experiment.
@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use espalier_peer_core::PeerRole;
 use espalier_peer_proxy::Event;
+use espalier_peer_proxy::membership::{App, Retry, Setback, Step};
 use futures::future::OptionFuture;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{broadcast, mpsc, oneshot};
@@ -24,15 +25,10 @@ use crate::{Agent, AgentConfig, SessionEnd, error_chain};
 const TICK: Duration = Duration::from_millis(250);
 /// How long a connection on loopback may take.
 const PROBE: Duration = Duration::from_millis(200);
-const MARKED: &str =
-    "the tree does not deliver this viewer's bytes: the stream is marked per viewer";
 /// If a tick takes longer, the process was suspended, and its neighbours have given it up.
 const SUSPENDED: Duration = Duration::from_secs(8);
 /// How long children are served while they change to other sources.
 const HANDOVER: Duration = Duration::from_millis(500);
-/// The mean time until the next try after a refusal, and after any other end.
-const ASK_AGAIN: Duration = Duration::from_secs(300);
-const TRY_AGAIN: Duration = Duration::from_secs(10);
 
 pub(super) struct Membership {
     shared: Arc<Shared>,
@@ -99,40 +95,47 @@ impl Membership {
     }
 
     async fn review(&mut self) {
-        let (terms, now) = (self.shared.state().terms.clone(), Instant::now());
+        let terms = self.shared.state().terms.clone();
         let is_changed = self.terms.replace(terms.clone()).as_ref() != Some(&terms);
+        if is_changed {
+            self.shared.state().retry = Retry::default();
+        }
         let is_playing = self.shared.proxy.presence(|presence, now| presence.is_playing(now));
-        self.shared.state().playback.count(is_playing, now);
+        self.shared.state().playback.count(is_playing, Instant::now());
         let redirected = self.shared.proxy.shell().redirected.take();
         if let Some(reason) = redirected {
             self.tell(AppEvent::Outside(reason));
         }
-        let is_marked = self.shared.proxy.statistics().stays_out;
-        let (stay, may_join) = self.shared.proxy.presence(|presence, now| {
-            if is_changed {
-                presence.bar(now, false);
+        let app = self.facts(&terms, is_changed);
+        match self.shared.proxy.presence(|presence, now| app.review(presence, now)) {
+            Step::Join => self.join(terms).await,
+            Step::Stay => self.follow().await,
+            Step::Wait => {}
+            Step::Leave(departure) => {
+                let may_upload = terms.consent == Consent::Share;
+                let event = AppEvent::Outside(departure.to_string());
+                self.leave(event, HANDOVER * may_upload.into()).await;
             }
-            (self.agent.as_ref().map(|_| presence.stay(now)), presence.may_join(now))
-        });
+        }
+    }
+
+    fn facts(&self, terms: &Terms, is_changed: bool) -> App {
+        let retry = self.shared.state().retry;
         let verdict = *self.shared.proxy.verdict.borrow();
-        let reason = match stay {
-            _ if terms.consent == Consent::Off => "the viewer has not consented".to_owned(),
-            _ if terms.is_paused => "the app has paused sharing".to_owned(),
-            _ if is_marked => MARKED.to_owned(),
-            _ if verdict.is_some_and(|it| it.place > 0) => {
-                "the origin is full, so the player waits".to_owned()
-            }
-            _ if verdict.is_some_and(|it| !it.needed) => {
-                "the origin does not need viewers to share now".to_owned()
-            }
-            Some(_) if is_changed => "the app has changed its settings".to_owned(),
-            Some(Err(unused)) => unused.to_string(),
-            Some(Ok(())) => return self.follow().await,
-            None if may_join && verdict.is_some() => return self.join(terms).await,
-            None => return,
-        };
-        let may_upload = terms.consent == Consent::Share;
-        self.leave(AppEvent::Outside(reason), HANDOVER * may_upload.into()).await;
+        App {
+            consent: terms.consent,
+            is_paused: terms.is_paused,
+            is_changed,
+            has_agent: self.agent.is_some(),
+            is_watermarked: self.shared.proxy.statistics().stays_out,
+            verdict,
+            retry,
+        }
+    }
+
+    fn retry_after(&self, setback: Setback) {
+        let now = self.shared.proxy.presence(|_, now| now);
+        self.shared.state().retry = Retry::after(setback, rand::random(), now);
     }
 
     async fn join(&mut self, Terms { consent, profile, token, .. }: Terms) {
@@ -142,12 +145,9 @@ impl Membership {
         }
         self.shared.proxy.handle(Event::Access(access(&config)));
         match Agent::start(config).await {
-            Ok(agent) => {
-                self.shared.proxy.presence(|presence, _| presence.taken());
-                self.agent = Some(agent);
-            }
+            Ok(agent) => self.agent = Some(agent),
             Err(error) => {
-                self.shared.proxy.presence(|presence, now| presence.bar(now + TRY_AGAIN, false));
+                self.retry_after(Setback::NotStarted);
                 self.tell(AppEvent::Outside(error_chain(&error)));
             }
         }
@@ -161,7 +161,7 @@ impl Membership {
             self.tell(AppEvent::Joined);
         } else if tree.identity.milestones.session_open.get().is_none() {
             // The session will say why it cannot be opened.
-            self.shared.proxy.presence(|presence, _| presence.taken());
+            self.shared.proxy.presence(|presence, now| presence.participation.excused(now));
         }
     }
 
@@ -181,18 +181,19 @@ impl Membership {
     }
 
     async fn ended(&mut self, end: &SessionEnd) {
-        let (event, pause) = match end {
+        let (event, setback) = match end {
             SessionEnd::Refused {
                 code: Code::Unauthenticated | Code::PermissionDenied,
                 message,
-            } => (AppEvent::TokenRefused(message.clone()), ASK_AGAIN),
-            SessionEnd::Refused { message, .. } => (AppEvent::Outside(message.clone()), ASK_AGAIN),
+            } => (AppEvent::TokenRefused(message.clone()), Setback::Refused),
+            SessionEnd::Refused { message, .. } => {
+                (AppEvent::Outside(message.clone()), Setback::Refused)
+            }
             SessionEnd::Left | SessionEnd::ChannelDeleted | SessionEnd::Unreachable { .. } => {
-                (AppEvent::Outside(end.to_string()), TRY_AGAIN)
+                (AppEvent::Outside(end.to_string()), Setback::Ended)
             }
         };
-        let pause = pause.mul_f64(rand::random_range(0.5..1.5));
-        self.shared.proxy.presence(|presence, now| presence.bar(now + pause, true));
+        self.retry_after(setback);
         self.leave(event, Duration::ZERO).await;
     }
 

@@ -65,9 +65,7 @@ impl Meter {
             }
             match timeout(ANSWER, self.send()).await.ok().flatten() {
                 Some(answer) if !answer.recording => return,
-                Some(answer) if answer.admitted => {
-                    self.shared.proxy.presence(|presence, _| presence.admitted())
-                }
+                Some(answer) if answer.admitted => self.shared.state().retry.admitted(),
                 Some(_) => {}
                 None => self.nodes.advance(),
             }

@@ -11,6 +11,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+pub use espalier_peer_proxy::membership::Consent;
+use espalier_peer_proxy::membership::{Offer, Retry, Verdict};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 pub use reqwest::header::{HeaderMap, HeaderName};
@@ -22,7 +24,7 @@ use self::membership::Membership;
 use self::playback::Playback;
 pub use self::playback::PlayerState;
 use self::url_choice::Outlook;
-use crate::admission::{Admission, Offer};
+use crate::admission::{AdmissionClient, Caller};
 use crate::agent::listen;
 use crate::config::AppSession;
 use crate::endpoints::Endpoints;
@@ -33,17 +35,6 @@ use crate::{AgentConfig, DeviceClass, PeerProfile, StartError};
 const EVENTS: usize = 64;
 /// How long the last measurement may delay the end.
 const LAST_CALL: Duration = Duration::from_millis(700);
-
-/// What the viewer has agreed to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Consent {
-    /// To play from the CDN alone.
-    Off,
-    /// To receive from other viewers.
-    Receive,
-    /// To send to them too.
-    Share,
-}
 
 /// What an app can change while it plays.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,16 +50,16 @@ pub struct Terms {
 }
 
 impl Terms {
-    /// Without consent, only a viewer that is measured anyway calls a node.
-    fn offer(&self, upload_bps: u64, is_measured: bool) -> Offer {
-        let is_mobile = self.profile.device == DeviceClass::Mobile && !self.profile.can_spare;
-        let upload_bps = match self.consent {
-            Consent::Share if !self.is_paused => Some(if is_mobile { 0 } else { upload_bps }),
-            Consent::Receive if !self.is_paused => Some(0),
-            Consent::Off | Consent::Receive | Consent::Share => None,
+    /// An app in the background agrees to nothing, but its viewer still counts.
+    fn caller(&self, upload_bps: u64, is_measured: bool) -> Caller {
+        let offer = Offer {
+            consent: if self.is_paused { Consent::Off } else { self.consent },
+            upload_bps,
+            is_mobile: self.profile.device == DeviceClass::Mobile,
+            can_spare: self.profile.can_spare,
         };
-        let may_call = is_measured || self.consent != Consent::Off;
-        Offer { token: self.token.clone(), upload_bps, may_call }
+        let is_known = is_measured || self.consent != Consent::Off;
+        Caller { token: self.token.clone(), offer, is_known }
     }
 }
 
@@ -111,6 +102,7 @@ struct Shared {
 #[derive(Debug)]
 struct State {
     terms: Terms,
+    retry: Retry,
     playback: Playback,
     /// The counters without those of the present agent, and these.
     earlier: Statistics,
@@ -203,6 +195,7 @@ impl AppViewer {
                 proxy,
                 state: Mutex::new(State {
                     terms: Terms { consent, is_paused: false, profile, token },
+                    retry: Retry::default(),
                     playback: Playback::new(now),
                     earlier: Statistics::default(),
                     present: Statistics::default(),
@@ -212,15 +205,15 @@ impl AppViewer {
             config.app = Some(session);
             let (stopping, measured) = (CancellationToken::new(), CancellationToken::new());
             let done = measured.clone().drop_guard();
-            let admission = Admission::new(
+            let admission = AdmissionClient::new(
                 &config,
                 Endpoints::new(&config.orchestrators, config.authorities.clone())?,
                 Arc::clone(&shared.proxy),
             );
             let (viewer, upload_bps, is_measured) =
                 (Arc::clone(&shared), config.upload_bps, player.is_some());
-            let offer = move || viewer.state().terms.offer(upload_bps, is_measured);
-            tokio::spawn(stopping.clone().run_until_cancelled_owned(admission.run(offer)));
+            let caller = move || viewer.state().terms.caller(upload_bps, is_measured);
+            tokio::spawn(stopping.clone().run_until_cancelled_owned(admission.run(caller)));
             if let Some(player) = player {
                 let meter = meter::Meter::new(Arc::clone(&shared), &config, nodes, player);
                 tokio::spawn(meter.run(stopping.clone()).map(|()| drop(done)));
@@ -247,7 +240,7 @@ impl AppViewer {
         let trial = Box::pin(url_choice::try_out(&local, headers));
         let outlook = self.stopping.run_until_cancelled(trial).await?;
         // A viewer in the waiting room must not go past it to the full origin.
-        let is_waiting = proxy.verdict.borrow().is_some_and(|last| last.place > 0);
+        let is_waiting = proxy.verdict.borrow().is_some_and(Verdict::is_waiting);
         Some(match outlook {
             Outlook::Redirected => source,
             Outlook::Silent if !is_waiting => {

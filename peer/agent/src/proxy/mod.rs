@@ -23,9 +23,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use espalier_media::ObjectKey;
 use espalier_peer_core::{self as relay, FetchId};
+use espalier_peer_proxy::membership::{Presence, Verdict};
 use espalier_peer_proxy::{
-    CallId, Command, DownloadId, Event, Notice, Presence, ProxyConfig, ProxyEngine, RequestId,
-    Statistics, Store,
+    CallId, Command, DownloadId, Event, Notice, ProxyConfig, ProxyEngine, RequestId, Statistics,
+    Store,
 };
 use espalier_proto::v1;
 use tokio::runtime::Handle;
@@ -59,7 +60,7 @@ pub(crate) struct Proxy {
     /// Changes with the device's network.
     pub(crate) client: watch::Sender<CdnClient>,
     /// The answer to the viewer's last check-in; `None` before the first.
-    pub(crate) verdict: watch::Sender<Option<v1::CheckInResponse>>,
+    pub(crate) verdict: watch::Sender<Option<Verdict>>,
     /// Announces each event.
     changes: watch::Sender<()>,
     this: Weak<Self>,
@@ -225,7 +226,7 @@ impl Proxy {
 
     /// Returns whether the viewer is needed, and has a session.
     pub(crate) fn is_in_tree(&self) -> bool {
-        let is_needed = self.verdict.borrow().is_some_and(|last| last.needed && last.place == 0);
+        let is_needed = self.verdict.borrow().is_some_and(Verdict::shares);
         let tree = self.shell().tree.clone().filter(|_| is_needed);
         tree.is_some_and(|tree| *tree.identity.milestones.attached.borrow())
     }

@@ -11,9 +11,9 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
+use espalier_peer_proxy::membership::Verdict;
 use espalier_peer_proxy::{Answer, Command, Event, PlayerRequest, RequestId};
 use espalier_process::{accepts_gzip, gzip};
-use espalier_proto::v1;
 use futures::stream;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -77,7 +77,7 @@ async fn answer(
 /// Holds a request while the viewer waits for a full origin. Returns the answer if that takes too long.
 async fn waiting_room(proxy: &Proxy) -> Option<Response> {
     let mut verdict = proxy.verdict.subscribe();
-    let place = |last: &Option<v1::CheckInResponse>| last.map_or(0, |last| last.place);
+    let place = |last: &Option<Verdict>| last.map_or(0, |last| last.place);
     timeout(HOLD, verdict.wait_for(|last| place(last) == 0)).await.is_err().then(|| {
         let place = place(&proxy.verdict.borrow());
         let text = format!("the server is full; you are number {place} in the queue\n");

@@ -55,6 +55,7 @@ struct Piece {
     wanted_at: Duration,
     moved_at: Duration,
     longest_silence: Duration,
+    is_late: bool,
 }
 
 /// The signed object that a request means, and what has arrived of it.
@@ -84,8 +85,9 @@ impl Delivery {
             state.wake_every(GLANCE, self.since);
         }
         let outcome = ready!(outcome);
+        self.record_timing(state);
         if matches!(outcome, Outcome::Tree(_)) {
-            state.player.presence.proved();
+            state.player.presence.participation.taken(state.now);
         } else {
             self.watch_download(state);
         }
@@ -167,7 +169,25 @@ impl Delivery {
             wanted_at: state.now,
             moved_at,
             longest_silence: Duration::ZERO,
+            is_late: false,
         })
+    }
+
+    /// Records whether a live object that the tree has came in time. Lateness says nothing about the tree if
+    /// the player is about to switch up, and is no reason to leave it if the CDN is no alternative.
+    fn record_timing(&self, state: &mut State) {
+        let wanted = &self.wanted;
+        let (object, is_late) = match (&self.phase, &wanted.overdue) {
+            (Phase::Arriving(piece), _) => (&piece.offered.object, piece.is_late),
+            (Phase::Describing(_), Some(newest)) => (newest, true),
+            (Phase::Describing(_), None) => return,
+        };
+        let is_received = !object.is_unread && flows(state, wanted, false, object.key);
+        let is_excused = state.downlink.rate.is_climbing(wanted.rung, state.now)
+            || state.spares_cdn(&wanted.playlist);
+        if is_received && !is_excused {
+            state.player.presence.participation.timed(state.now, object.length, is_late);
+        }
     }
 
     /// If the player's own download beside the tree is slow too, the connection is.
@@ -246,6 +266,7 @@ impl Piece {
         let has_beginning =
             self.samples.is_none() && !arrival.chunks.is_empty() && state.now > self.wanted_at;
         if patience.is_late(object, state.now - self.wanted_at, self.longest_silence) {
+            self.is_late = true;
             state.downlink.rate.waited(self.longest_silence * 2);
             let outcome =
                 if has_beginning { Outcome::Late(self.offered.take()) } else { Outcome::Cdn };

@@ -100,9 +100,9 @@ fn decide(state: &mut State, wanted: &Wanted) -> Option<Verdict> {
     let is_free = state.downlink.is_narrow
         || objects.last().is_none_or(|last| last.is_unread || store.is_silent(last.key));
     if is_proving {
-        state.player.presence.proved();
+        state.player.presence.participation.taken(state.now);
     } else if is_free || is_early(store, &objects, position, &verdict) {
-        state.player.presence.taken();
+        state.player.presence.participation.excused(state.now);
     }
     // The first name of a period or of an ad cannot be foreseen, but it may well be the signer's.
     let may_follow = |newest: &&Arc<Descriptor>| {

@@ -105,7 +105,7 @@ impl Wanted {
         player.requests += 1;
         let rendition = state.playlists.catalogue.renditions.get(&self.playlist);
         let has_ended = rendition.is_some_and(|rendition| rendition.listing.has_ended);
-        player.presence.entered(self.position.kind, self.request.discontinuity);
+        player.presence.entered(self.position.kind, self.request.discontinuity, now);
         player.presence.requested(self.position.target, now);
         player.presence.set_lingering(is_shifted || has_ended, now);
         // An app may have reported its buffer before a seek.

@@ -5,7 +5,6 @@ use std::time::Duration;
 use espalier_media::{ObjectKey, TrackIndex, TrackKind};
 
 use crate::demand::{Demand, Position};
-use crate::presence;
 
 const S: Duration = Duration::from_secs(1);
 
@@ -52,13 +51,4 @@ fn demand_follows_renditions_and_positions() {
         let (wanted, buffer, latency) = after(requests);
         assert_eq!((&*wanted, buffer, latency), expected, "{name}");
     }
-}
-
-#[test]
-fn the_end_of_an_ad_break_brings_a_viewer_back() {
-    let (mut presence, zero) = (presence::Presence::default(), Duration::from_secs(100));
-    (0..7).for_each(|it| presence.requested(S * 2, zero + S * 2 * it));
-    assert!(presence.is_useless(zero + S * 12));
-    presence.entered(TrackKind::Variant, 1);
-    assert!(!presence.is_useless(zero + S * 12));
 }
