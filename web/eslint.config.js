@@ -13,6 +13,7 @@ export default tseslint.config(
       "client/src/engine/**/*.ts",
       "client/src/players/{proxy_engine,delivery,demand,matcher,rate,reception,samples,time_shift,tracks,urls}.ts",
       "client/src/membership/*.ts",
+      "hls/src/control/*.ts",
     ],
     rules: {
       "no-restricted-globals": [

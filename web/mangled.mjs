@@ -11,7 +11,7 @@ export const OF_SCRIPT = ["AnyPlayer", "AskedViewer", "Viewer", "Volunteer"];
 const OF_SCENES = ["hasSession"];
 /** The files whose types reach neither a page nor a worker nor a node: those of the engines. */
 const INTERNAL_TYPES =
-  "(engine.(?!types)(scheduler.)?|membership.|players.(?!figures|lookup|meter|urls))\\w+\\.ts$";
+  "(engine.(?!types)(scheduler.)?|membership.|control.|players.(?!figures|lookup|meter|urls))\\w+\\.ts$";
 
 async function textsIn(folder, pattern) {
   const root = resolve(import.meta.dirname, folder);
@@ -52,6 +52,7 @@ export async function internalMembers(alsoExported = []) {
   for (const folder of ["client/src", "hls/src"])
     (await textsIn(folder, new RegExp(`^(?!${INTERNAL_TYPES}).*\\.ts$`))).forEach(read);
   hasInternalTypes = true;
-  (await textsIn("client/src", new RegExp(`^${INTERNAL_TYPES}`))).forEach(read);
+  for (const folder of ["client/src", "hls/src"])
+    (await textsIn(folder, new RegExp(`^${INTERNAL_TYPES}`))).forEach(read);
   return new RegExp(`^(\\$.*|${[...members].filter((name) => !kept.has(name)).join("|")})$`);
 }

@@ -11,18 +11,13 @@ import type { Espalier } from "./espalier.js";
 import type { ObjectKey } from "./media/object.js";
 import type { Place } from "./media/place.js";
 import type { Descriptor } from "./media/statement.js";
+import { pauseAfterRefusal } from "./membership/retry.js";
 import { agreed, harmless, mistakeIn, type Consent, type EspalierOptions } from "./options.js";
 import { EngineShell } from "./shell/engine_shell.js";
 import type { Outcome } from "./shell/retry-limiter.js";
 import type { Wanted } from "./shell/session.js";
 import { webrtcProblem } from "./shell/webrtc.js";
 import type { Statistics } from "./statistics.js";
-
-/**
- * The average time in ms until a viewer that was turned away tries again. By then the channel's
- * rollout may include more viewers.
- */
-const ASK_AGAIN_MS = 300_000;
 
 export class Viewer implements Espalier {
   readonly peer: string;
@@ -115,8 +110,7 @@ export class Viewer implements Espalier {
 
   private readonly pause = (reason: string): void => {
     this.leave(reason);
-    // Spread the attempts, so that not all viewers return at once.
-    const again = ASK_AGAIN_MS * (0.5 + Math.random());
+    const again = pauseAfterRefusal(Math.random());
     this.returning = setTimeout(() => {
       this.askAgain();
     }, again);

@@ -1,5 +1,6 @@
 /** Tests that a page adds no downloads of its own to a full origin. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { AdmissionClient } from "../src/players/admission_client.js";
 import { pass, tree, urlOf } from "./tree.js";
 
 beforeEach(() => void vi.stubGlobal("navigator", { userAgent: "" }));
@@ -11,8 +12,13 @@ async function newcomer(answer: object) {
   const [it, join] = [tree(), vi.fn()];
   vi.stubGlobal("fetch", async () => Response.json({ channel: "news", ...answer }));
   vi.spyOn(it.supply.viewer, "hasSession", "get").mockReturnValue(true);
-  const visitor = () => ({ consent: "share" as const, fromCdn: 0 });
-  await it.supply.admission.attend(query, visitor, (joins) => joins && join());
+  const visitor = () => ({
+    consent: "share" as const,
+    fromCdn: 0,
+    isKnown: true,
+    isWatching: true,
+  });
+  await it.supply.admission.start(query, visitor, (joins) => joins && join());
   return { ...it, join };
 }
 
@@ -70,11 +76,15 @@ test("a viewer follows each answer, and plays when the node falls silent", async
     return answers.length > 0 ? Response.json(answers.shift()) : Promise.reject(new Error("down"));
   });
   const seen: boolean[][] = [];
-  const look = () => seen.push([admission.isNeeded, admission.isWaiting]);
+  const look = () => seen.push([admission.isNeeded, admission.engine.isWaiting]);
   look();
-  await admission.attend(query, () => ({ consent: "off", fromCdn: 0, isSteered: true }), look);
+  await admission.start(
+    query,
+    () => ({ consent: "off", fromCdn: 0, isKnown: true, isWatching: true, isSteered: true }),
+    look,
+  );
   await pass(6_500);
-  admission.leave();
+  admission.stop();
   expect(seen.map(String)).toEqual(["false,false", "false,false", "true,true", "true,false"]);
   expect(asked).toEqual(["false", "true", "false"]);
 });
@@ -83,7 +93,11 @@ test("a channel without a budget is asked once", async () => {
   const { admission } = tree().supply;
   const fetch = vi.fn(async () => Response.json({ needed: true, again_ms: 0 }));
   vi.stubGlobal("fetch", fetch);
-  await admission.attend(query, () => ({ consent: "share", fromCdn: 0 }), String);
+  await admission.start(
+    query,
+    () => ({ consent: "share", fromCdn: 0, isKnown: true, isWatching: true }),
+    String,
+  );
   await pass(60_000);
   expect([admission.isNeeded, fetch.mock.calls.length]).toEqual([true, 1]);
 });
@@ -96,10 +110,32 @@ test("a viewer that is not counted checks in again only when it leaves or joins 
     return Response.json({ channel: "news", again_ms: 0, needed: true });
   });
   const session = vi.spyOn(supply.viewer, "hasSession", "get").mockReturnValue(true);
-  await supply.admission.attend(query, () => ({ consent: "share", fromCdn: 0 }), vi.fn());
+  await supply.admission.start(
+    query,
+    () => ({ consent: "share", fromCdn: 0, isKnown: true, isWatching: true }),
+    vi.fn(),
+  );
   await pass(60_000);
   session.mockReturnValue(false);
   supply.admission.obstacle = "too_late";
   await pass(60_000);
   expect(said).toEqual(["", "too_late"]);
+});
+
+test.each([
+  ["a desktop", "X11; Linux", undefined, "3000000"],
+  ["a desktop with a limit", "X11; Linux", 800_000, "800000"],
+  ["a phone on an unknown network", "Android 14; Mobile", 800_000, "0"],
+])("%s offers the upload that its session would", async (_, userAgent, uploadBps, offered) => {
+  const fetch = vi.fn(async (url: string) => Response.json({ url }));
+  vi.stubGlobal("navigator", { userAgent });
+  vi.stubGlobal("fetch", fetch);
+  const admission = new AdmissionClient({ peer: "1" } as any, { endpoints: [], uploadBps });
+  const watcher = { consent: "share", fromCdn: 0, isKnown: false, isWatching: true } as const;
+  await admission.start(query, () => watcher, vi.fn());
+  admission.stop();
+  expect(fetch).toHaveBeenCalledExactlyOnceWith(
+    expect.stringContaining(`&upload_bps=${offered}&`),
+    expect.anything(),
+  );
 });

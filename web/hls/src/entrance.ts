@@ -8,7 +8,7 @@
 import type Hls from "hls.js";
 import type { HlsConfig, Loader, LoaderContext } from "hls.js";
 import { explain } from "./outsiders.js";
-import { classOf } from "./presence.js";
+import { classOf } from "./watched_player.js";
 
 type Controller = HlsConfig["cmcdController"];
 /** What hls.js needs of such an object. */

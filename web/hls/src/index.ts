@@ -17,21 +17,27 @@ import {
   placeOf,
   totalsOf,
   type Viewer,
-  type Visitor,
+  type Watcher,
   type PlayerState,
   type PlayerStatistics,
   type Totals,
 } from "@espalier/client/internal";
 import type Hls from "hls.js";
 import type { HlsConfig } from "hls.js";
+import {
+  AdapterMembership,
+  URL_QUERY_DELAY,
+  URL_QUERY_LINGER,
+} from "./control/adapter_membership.js";
+import { needsNoParts } from "./control/live_distance.js";
 import { entrance, type Plain } from "./entrance.js";
-import { hold } from "./hold.js";
 import { requester, type Request } from "./hooks.js";
 import { stayNear } from "./latency.js";
 import { loaders, resolvingLoaders } from "./loaders.js";
 import { watchOutsiders } from "./outsiders.js";
-import { Presence, classOf } from "./presence.js";
 import { followRestarts } from "./restarts.js";
+import { restrain } from "./restrain.js";
+import { WatchedPlayer, classOf } from "./watched_player.js";
 
 export type {
   Admission,
@@ -47,12 +53,6 @@ export interface PlayerOptions extends EspalierOptions {
   readonly rollout?: number;
 }
 
-/**
- * How long a page that knows only the channel may take to load a stream, in ms, before it is told
- * the URL and afterwards.
- */
-const ASKING_MS = { before: 5_000, after: 15_000 };
-
 /** A viewer, and the configuration that makes hls.js play from it. */
 export class EspalierPlayer {
   /** The viewer in the tree. Undefined if `rollout` excludes this browser, or if it is too old. */
@@ -67,19 +67,14 @@ export class EspalierPlayer {
   /** What the player knew when it last showed the channel. */
   private played = { height: 0, bitrate: 0, download: 0, latencyMs: 0 };
   private consent: Consent;
-  /** What the viewer was told last. It is `off` while no player needs the tree. */
-  private current: Consent = "off";
+  private readonly membership = new AdapterMembership();
   private isDestroyed = false;
   /** The players that hls.js has made with our settings, and that still exist. */
-  private readonly players = new Map<Hls, Presence>();
+  private readonly players = new Map<Hls, WatchedPlayer>();
   /** Makes each player follow the latest check-in. */
-  private readonly holds = new WeakMap<Hls, () => void>();
-  /** Whether the tree has what the players read, as far as is known. */
-  private helps = true;
+  private readonly restraints = new WeakMap<Hls, () => void>();
   private explained = "";
-  /** Whether the page waits for the channel's URL, which only a session tells. */
-  private asks = false;
-  private asking: ReturnType<typeof setTimeout> | undefined;
+  private queryTimer: ReturnType<typeof setTimeout> | undefined;
   private unwatch: (() => void) | undefined;
 
   constructor(private readonly options: PlayerOptions) {
@@ -96,7 +91,7 @@ export class EspalierPlayer {
       latencyMs: () => (lastOf([...this.players.keys()])?.latency ?? 0) * 1_000,
       ...options,
       onOrigin: (uri) => {
-        this.ask(false, ASKING_MS.after);
+        this.queryUrl(false, URL_QUERY_LINGER);
         options.onOrigin?.(uri);
       },
     };
@@ -109,7 +104,7 @@ export class EspalierPlayer {
       return;
     }
     this.viewer = viewer;
-    if (options.onOrigin) this.ask(true, ASKING_MS.before);
+    if (options.onOrigin) this.queryUrl(true, URL_QUERY_DELAY);
     this.unwatch = watchOutsiders(() => this.players.size === 0 && this.consent !== "off");
   }
 
@@ -134,9 +129,9 @@ export class EspalierPlayer {
   }
 
   /** The newest player that shows the channel, and its element. */
-  private get showing(): [Hls, Presence] | undefined {
-    const shows = ({ source, isOurs, media }: Presence) => source && isOurs && media;
-    return lastOf([...this.players].filter(([, presence]) => shows(presence)));
+  private get showing(): [Hls, WatchedPlayer] | undefined {
+    const shows = ({ source, isOurs, media }: WatchedPlayer) => source && isOurs && media;
+    return lastOf([...this.players].filter(([, player]) => shows(player)));
   }
 
   private readonly state = (): PlayerState => {
@@ -156,50 +151,49 @@ export class EspalierPlayer {
 
   /** Leaves the tree if it has not helped for some fragments, and joins again when it may. */
   private judge({ proxy, viewer, origin, admission }: Supply): void {
-    const { participation } = proxy;
-    const isMarked = proxy.has("staysOut");
-    const helps = !isMarked && !participation.poll(performance.now(), viewer.hasSession);
-    if (helps === this.helps) return;
-    this.helps = helps;
-    if (isMarked) {
-      this.decide("the stream is marked per viewer");
-      return;
-    }
-    this.decide(
-      participation.unused === "late"
-        ? "the tree has its segments too late"
-        : "the tree has nothing that this player reads",
+    const judgement = this.membership.judge(
+      proxy.participation,
+      proxy.has("staysOut"),
+      viewer.hasSession,
+      performance.now(),
     );
-    if (helps) return;
-    admission.obstacle = participation.unused === "late" ? "too_late" : "other_stream";
-    const { channel } = this.options;
-    const sources = [...this.players.values()].map(({ source }) => source);
+    if (!judgement) return;
+    this.follow(judgement.why);
+    if (!judgement.counted) return;
+    admission.obstacle = judgement.counted;
+    const sources = this.watched.map(({ source }) => source);
     const text =
-      participation.unused === "late"
+      judgement.counted === "too_late"
         ? "Espalier leaves the tree, because hls.js needs its segments before the tree has them."
         : `Espalier leaves the tree, because it has nothing that hls.js reads. hls.js plays ` +
-          `${sources.join(", ")}, and the channel "${channel}" is ${origin ?? "unknown"}.`;
+          `${sources.join(", ")}, and the channel "${this.options.channel}" is ${origin ?? "unknown"}.`;
     if (text !== this.explained) console.warn(text);
     this.explained = text;
   }
 
+  private get watched(): WatchedPlayer[] {
+    return [...this.players.values()];
+  }
+
   /** Begins or ends a session that only asks for the channel's URL, after some time. */
-  private ask(asks: boolean, after: number): void {
-    clearTimeout(this.asking);
-    this.asking = setTimeout(() => {
-      this.asks = asks && ![...this.players.values()].some(({ source }) => source !== undefined);
-      this.decide("no player has loaded the stream");
+  private queryUrl(isWanted: boolean, after: number): void {
+    clearTimeout(this.queryTimer);
+    this.queryTimer = setTimeout(() => {
+      this.membership.queryUrl(
+        isWanted,
+        this.watched.some(({ source }) => source !== undefined),
+      );
+      this.follow("no player has loaded the stream");
     }, after);
   }
 
-  /** Joins the tree if a player needs it and the viewer agrees, and else leaves it. */
-  private decide(reason: string): void {
-    const isNeeded = [...this.players.values()].some(({ absence }) => absence === undefined);
-    const [before, admission] = [this.current, this.supply?.admission];
-    const shares = isNeeded && admission?.isNeeded && !admission.isWaiting;
-    this.current = this.helps && (shares || this.asks) ? this.consent : "off";
-    if (this.current === before) return;
-    this.viewer?.setConsent(this.current, reason);
+  /** Joins or leaves the tree if the last event calls for that. `reason` names the event. */
+  private follow(reason: string): void {
+    if (!this.supply) return;
+    const isAbsent = this.watched.every(({ absence }) => absence);
+    const { engine } = this.supply.admission;
+    const consent = this.membership.poll(this.consent, isAbsent, engine, performance.now());
+    if (consent) this.viewer?.setConsent(consent, reason);
   }
 
   /**
@@ -227,48 +221,37 @@ export class EspalierPlayer {
       (viewer?.statistics()?.children.length ?? 0) > 0 ||
       !!supply?.proxy.participation.lingers(performance.now());
     const changed = () => {
-      if (presence.isDestroyed) this.players.delete(hls);
-      this.decide(presence.absence ?? "");
+      if (player.isDestroyed) this.players.delete(hls);
+      this.follow(player.absence ?? "");
     };
-    const presence: Presence = new Presence(hls, serves, changed, () => {
+    const player: WatchedPlayer = new WatchedPlayer(hls, serves, changed, () => {
       this.meter?.follow(this.showing?.[1].media);
     });
-    this.players.set(hls, presence);
+    this.players.set(hls, player);
     // The last measurement may be made when the player no longer exists.
     if (this.meter) hls.on(classOf(hls).Events.FRAG_BUFFERED, this.state);
-    const ours = () => (presence.isOurs ? supply : undefined);
+    const ours = () => (player.isOurs ? supply : undefined);
     followRestarts(hls, {
       origin: () => (this.isDestroyed ? undefined : ours()?.origin),
-      moves: presence.moves,
+      moves: player.moves,
       lookUp: this.lookUp,
     });
     let discontinuity = 0;
-    /** The page's own limit, while the CDN's budget or a full origin replaces it. */
-    let ownCap: number | undefined;
-    const cap = ({ proxy, admission }: Supply): void => {
-      if (
-        proxy.reception.isLowered(performance.now()) ||
-        admission.isNewcomer ||
-        admission.verdict?.lowered
-      ) {
-        ownCap ??= hls.autoLevelCapping;
-        hls.autoLevelCapping = hls.minAutoLevel;
-      } else if (ownCap !== undefined) [hls.autoLevelCapping, ownCap] = [ownCap, undefined];
-    };
-    const follow = hold(hls, () => !!ours()?.admission.isWaiting);
-    this.holds.set(hls, () => {
-      if (supply && presence.isOurs) cap(supply);
-      follow();
-    });
-    hls.on(classOf(hls).Events.MANIFEST_LOADING, this.attend);
+    if (supply)
+      this.restraints.set(
+        hls,
+        restrain(hls, supply, () => player.isOurs),
+      );
+    hls.on(classOf(hls).Events.MANIFEST_LOADING, this.checkIn);
     hls.on(classOf(hls).Events.FRAG_LOADED, (_, { frag, part }) => {
-      if (!supply || !presence.isOurs || (frag.type as string) !== "main") return;
-      if (discontinuity !== (discontinuity = frag.cc))
-        supply.proxy.participation.changed(performance.now());
-      // If only whole segments are shared, a player that is far enough behind live needs no parts.
-      const isFar = (hls.targetLatency ?? 0) >= 3 * (hls.latestLevelDetails?.targetduration ?? 1);
+      if (!supply || !player.isOurs || (frag.type as string) !== "main") return;
+      if (discontinuity !== frag.cc) supply.proxy.participation.changed(performance.now());
+      discontinuity = frag.cc;
+      const isFar = needsNoParts(
+        hls.targetLatency ?? 0,
+        hls.latestLevelDetails?.targetduration ?? 1,
+      );
       if (part && isFar && supply.proxy.reception.hasOnlySegments) hls.lowLatencyMode = false;
-      cap(supply);
       this.judge(supply);
     });
     const count = (bytes: number) => (this.otherBytes += bytes);
@@ -278,34 +261,33 @@ export class EspalierPlayer {
     );
   }
 
-  /** Begins to check in. Without consent, a node learns of the viewer only if it is measured anyway. */
-  private readonly attend = (): void => {
-    const { supply, meter } = this;
+  /** Begins to check in. */
+  private readonly checkIn = (): void => {
+    const { supply } = this;
     if (!supply || this.isDestroyed) return;
-    const visitor = (): Visitor | undefined => {
-      const { admission, plainBytes: fromCdn } = supply;
-      const plays = [...this.players.values()].some(({ isWatched }) => isWatched);
-      const consent = this.viewer ? this.consent : "off";
-      const mayCall = consent !== "off" || meter;
-      const watches = !admission.verdict || admission.isWaiting || plays;
-      return mayCall && watches ? { consent, fromCdn, isSteered: true } : undefined;
-    };
+    const watcher = (): Watcher => ({
+      consent: this.viewer ? this.consent : "off",
+      isKnown: !!this.meter,
+      isWatching: this.watched.some(({ idleness }) => !idleness),
+      isSteered: true,
+      fromCdn: supply.plainBytes,
+    });
     const query = () => ({ channel: this.options.channel });
-    void supply.admission.attend(query, visitor, (joins) => {
-      for (const [hls, presence] of this.players) {
-        this.holds.get(hls)?.();
-        if (joins && presence.isOurs) presence.join();
+    void supply.admission.start(query, watcher, (joins) => {
+      for (const [hls, player] of this.players) {
+        this.restraints.get(hls)?.();
+        if (joins && player.isOurs) player.join();
       }
-      this.decide(NOT_NEEDED);
+      this.follow(NOT_NEEDED);
     });
   };
 
   /** Changes what the viewer agrees to. Playback continues. */
   setConsent(value: Consent): void {
     this.consent = agreed(value);
-    if (this.options.onOrigin && this.supply?.origin === undefined) this.ask(true, 0);
+    if (this.options.onOrigin && this.supply?.origin === undefined) this.queryUrl(true, 0);
     this.supply?.admission.refresh();
-    this.decide("the viewer's consent has changed");
+    this.follow("the viewer's consent has changed");
   }
 
   /** The bytes of media since the player was created. */
@@ -325,11 +307,11 @@ export class EspalierPlayer {
    */
   destroy(): void {
     this.isDestroyed = true;
-    clearTimeout(this.asking);
+    clearTimeout(this.queryTimer);
     this.unwatch?.();
     this.meter?.close();
-    this.supply?.admission.leave();
-    for (const hls of this.players.keys()) this.holds.get(hls)?.();
+    this.supply?.admission.stop();
+    for (const hls of this.players.keys()) this.restraints.get(hls)?.();
     this.viewer?.close();
   }
 }

@@ -5,7 +5,7 @@
 import { lastOf } from "@espalier/client/internal";
 import type Hls from "hls.js";
 import type { LevelDetails } from "hls.js";
-import { classOf } from "./presence.js";
+import { classOf } from "./watched_player.js";
 
 /** The least time between two reloads, in ms. */
 const PAUSE_MS = 5_000;

@@ -2,7 +2,7 @@
 import { beforeEach, expect, test, vi } from "vitest";
 
 vi.stubGlobal("self", globalThis);
-const { Presence } = await import("../src/presence.js");
+const { WatchedPlayer } = await import("../src/watched_player.js");
 const { default: Hls } = await import("hls.js");
 const { MANIFEST_LOADING, FRAG_BUFFERED, MEDIA_ATTACHED, MEDIA_DETACHING, DESTROYING, ERROR } =
   Hls.Events;
@@ -32,7 +32,7 @@ class Player {
 
 let player: Player;
 let media: EventTarget & { paused: boolean; autoplay: boolean; readyState: number };
-let presence: InstanceType<typeof Presence>;
+let presence: InstanceType<typeof WatchedPlayer>;
 /** Why the player did not need the tree, each time that this changed. */
 let log: (string | undefined)[];
 let children: number;
@@ -48,7 +48,7 @@ beforeEach(() => {
   media = Object.assign(new EventTarget(), { paused: true, autoplay: false, readyState: 4 });
   log = [];
   children = 0;
-  presence = new Presence(
+  presence = new WatchedPlayer(
     player as any,
     () => children > 0,
     () => log.push(presence.absence),

@@ -1,7 +1,7 @@
 /** A viewer whose consent the script asks for. The answer holds for all pages and tabs of the site. */
 import { listen } from "../compat/signals.js";
+import { NOT_NEEDED } from "../membership/obstacle.js";
 import type { Consent } from "../options.js";
-import { NOT_NEEDED } from "../players/admission_client.js";
 import { isAdmitted } from "../players/meter.js";
 import { AnyPlayer, type AnyPlayerOptions } from "./index.js";
 import { Question, type QuestionOptions } from "./question.js";
@@ -43,8 +43,8 @@ export class AskedViewer extends AnyPlayer {
   }
 
   /** The question needs the node's answer too. */
-  protected override get mayCheckIn(): boolean {
-    return super.mayCheckIn || (!this.isAnswered && !!this.screen.live);
+  protected override get isKnown(): boolean {
+    return super.isKnown || (!this.isAnswered && !!this.screen.live);
   }
 
   private async checkAdmission(): Promise<void> {
@@ -62,7 +62,7 @@ export class AskedViewer extends AnyPlayer {
 
   protected override get withoutConsent(): string {
     if (this.isAnswered) return super.withoutConsent;
-    return this.supply.admission.verdict?.needed === false
+    return this.supply.admission.engine.verdict?.needed === false
       ? NOT_NEEDED
       : (this.refusal ?? "the viewer has not answered the question");
   }

@@ -5,14 +5,15 @@
 import { isTooOld } from "../compat/baseline.js";
 import { listen } from "../compat/signals.js";
 import type { Espalier } from "../espalier.js";
+import { mayCall } from "../membership/admission.js";
+import { ScriptMembership, type Finding, type Scene } from "../membership/script_membership.js";
 import { agreed, mistakeIn, warnings, type Consent, type EspalierOptions } from "../options.js";
 import { placeOf, totalsOf, type PlayerStatistics, type Totals } from "../players/figures.js";
 import { Meter, type PlayerState } from "../players/meter.js";
-import { NOT_NEEDED } from "../players/admission_client.js";
 import type { Supply } from "../players/supply.js";
-import { Participation } from "../membership/participation.js";
 import { bystander } from "./bystander.js";
 import { ChannelFinder } from "./channel_finder.js";
+import { Downloads } from "./downloads.js";
 import { Installation } from "./installation.js";
 import { Intake } from "./intake.js";
 import { Measures } from "./measures.js";
@@ -20,7 +21,7 @@ import type { Reply } from "./messages.js";
 import { answerers, wrapRequests, type Answerer } from "./page_requests.js";
 import { Recordings } from "./recordings.js";
 import { MANIFEST, Screen, streamAddress } from "./screen.js";
-import { traffic } from "./traffic.js";
+import { MEDIA_NAME, traffic } from "./traffic.js";
 
 export type { Consent, PlayerStatistics, Totals };
 
@@ -47,9 +48,6 @@ export interface AnyPlayerOptions extends Omit<
   /** Called when the page has begun to play a live stream or its recording. That is the time to ask for consent. */
   readonly onPlaying?: () => void;
 }
-
-/** Why a viewer plays without the tree. Nodes count these reasons. */
-type Obstacle = "native_player" | "no_worker" | "other_stream" | "too_late";
 
 /** A node under a path of the page's own site has the worker's file too. */
 function workerPaths({ worker, endpoints }: AnyPlayerOptions): string[] {
@@ -78,16 +76,13 @@ export class AnyPlayer extends EventTarget {
   private readonly installation!: Installation;
   private readonly meter: Meter | undefined;
   private readonly timer!: ReturnType<typeof setInterval>;
-  private readonly explained = new Set<Obstacle>();
+  private readonly explained = new Set<string>();
   private consent!: Consent;
   private readonly measures = new Measures(this.screen, this.removed.signal);
-  private hasPlayed = false;
+  private readonly downloads = new Downloads(this.removed.signal);
+  private readonly membership!: ScriptMembership;
   /** The channel, once it is known. */
   private channel: string | undefined;
-  /** Since when the stream plays that the following fields are about. */
-  private since = 0;
-  /** Why the player gets nothing from the tree. */
-  private useless: string | undefined;
   private usesWorker = false;
   private workerProblem: string | undefined;
   private sessionProblem: string | undefined;
@@ -112,8 +107,9 @@ export class AnyPlayer extends EventTarget {
     this.answerer = (url) => {
       if (MANIFEST.test(url)) {
         this.recordings.note(url);
-        if (!this.screen.live) this.attend(url.replace(/[?#].*/, ""));
+        if (!this.screen.live) this.checkIn(url.replace(/[?#].*/, ""));
       }
+      if (MEDIA_NAME.test(url)) this.downloads.began(url);
       return this.installation.isAnswering ? undefined : this.intake.take(url);
     };
     const warn = options.onSession ?? warnings();
@@ -134,6 +130,8 @@ export class AnyPlayer extends EventTarget {
     this.intake = new Intake(forViewer, this.screen);
     this.supply = this.intake.supply;
     this.viewer = this.supply.viewer;
+    const { proxy, admission } = this.supply;
+    this.membership = new ScriptMembership(proxy.participation, admission.engine);
     const mistake = mistakeIn(this.target);
     if (mistake) console.warn(`Espalier takes no part: ${mistake}.`);
     else if (options.measure !== false)
@@ -155,41 +153,59 @@ export class AnyPlayer extends EventTarget {
   });
 
   protected look(): void {
-    const idleness = this.screen.look(this.loadsMedia && !this.removed.signal.aborted);
-    this.measures.look(this.supply.plainBytes, this.installation.isAnswering);
-    if (this.since !== this.screen.since && !this.supply.admission.isNewcomer)
-      this.supply.proxy.participation = new Participation();
-    this.since = this.screen.since;
-    if (this.screen.live && !this.removed.signal.aborted && !mistakeIn(this.target))
-      this.finder?.look(this.since, this.supply.viewer.hasSession);
+    const { screen, supply } = this;
+    screen.look(this.loadsMedia && !this.removed.signal.aborted);
+    this.measures.look(supply.plainBytes, this.installation.isAnswering);
+    if (screen.live && !this.mistake) this.finder?.look(screen.since, supply.viewer.hasSession);
     void this.checkRecording();
-    this.meter?.follow(this.finder?.problem ? undefined : this.screen.live);
-    const unready = (idleness && (this.nativePlayer ?? idleness)) ?? this.finder?.problem;
-    this.obstacle = this.removed.signal.aborted
-      ? "the page has removed it"
-      : (mistakeIn(this.target) ??
-        (this.supply.admission.isNewcomer ? undefined : unready) ??
-        this.uselessness);
-    if (this.obstacle === undefined && !unready && !this.hasPlayed) {
-      this.hasPlayed = true;
+    this.meter?.follow(this.finder?.problem ? undefined : screen.live);
+    const decision = this.membership.poll(this.scene, performance.now());
+    this.obstacle = decision.finding && this.textOf(decision.finding);
+    if (decision.beginsPlaying) {
       this.options.onPlaying?.();
+      // The page may have changed the consent.
+      this.look();
+      return;
     }
-    if (!unready || this.screen.isNative) this.attend();
-    if (!this.supply.admission.isNeeded && this.consent !== "off") this.obstacle ??= NOT_NEEDED;
-    this.viewer.setConsent(this.obstacle === undefined ? this.consent : "off", this.obstacle);
-    if (
-      this.isInTree &&
-      (this.options.worker || this.supply.proxy.participation.isUnseen(performance.now()))
-    )
-      this.useWorker();
+    if (decision.finding) this.explain(decision.finding);
+    if (decision.checksIn) this.checkIn();
+    this.viewer.setConsent(decision.finding ? "off" : this.consent, this.obstacle);
+    if (decision.needsWorker) this.useWorker();
     if (this.usesWorker) this.installation.tell(this.intake.places);
+  }
+
+  private get scene(): Scene {
+    const { live, since, isNative, left } = this.screen;
+    const { proxy, origin } = this.supply;
+    return {
+      consent: this.consent,
+      mistake: this.mistake,
+      streamSince: live && since,
+      isNative,
+      isPaused: !!live?.paused,
+      distance: left,
+      quietSince: this.downloads.quietSince,
+      channelProblem: this.finder?.problem,
+      isInTree: this.isInTree,
+      isWatermarked: proxy.has("staysOut"),
+      lacksRanges: proxy.has("lacksRanges"),
+      hasOwnWorker: !!this.options.worker,
+      lastUrl: proxy.lastUrl,
+      channel: this.target.channel,
+      origin,
+    };
+  }
+
+  /** Why the viewer can never take part. */
+  private get mistake(): string | undefined {
+    return this.removed.signal.aborted ? "the page has removed it" : mistakeIn(this.target);
   }
 
   private async checkRecording(): Promise<void> {
     const { recording } = this.screen;
     // Without consent, a node does not learn what else the page plays.
     const mayAsk = this.consent !== "off" || (!this.finder && this.meter !== undefined);
-    if (!recording || !mayAsk || this.removed.signal.aborted || mistakeIn(this.target)) return;
+    if (!recording || !mayAsk || this.mistake) return;
     if (!(await this.recordings.confirms(recording))) return;
     this.screen.confirmed = recording;
     this.look();
@@ -201,16 +217,15 @@ export class AnyPlayer extends EventTarget {
   }
 
   /** Begins to check in. Until the channel is known, a playlist's URL stands for it. */
-  private attend(source = ""): void {
-    if (!this.mayCheckIn || mistakeIn(this.target) || this.removed.signal.aborted) return;
-    const { admission } = this.supply;
-    void admission.attend(
+  private checkIn(source = ""): void {
+    if (!mayCall({ consent: this.consent, isKnown: this.isKnown }) || this.mistake) return;
+    void this.supply.admission.start(
       () => (this.channel ? { channel: this.channel } : { source }),
-      () => {
-        const watches =
-          !admission.verdict || this.screen.live?.paused === false || this.screen.isNative;
-        return watches && this.mayCheckIn ? this.state() : undefined;
-      },
+      () => ({
+        ...this.state(),
+        isKnown: this.isKnown,
+        isWatching: this.screen.live?.paused === false || this.screen.isNative,
+      }),
       (joins) => {
         if (joins && !this.options.channel) this.found(joins);
         this.look();
@@ -218,58 +233,13 @@ export class AnyPlayer extends EventTarget {
     );
   }
 
-  /** Without consent, a node learns of the viewer only if it is measured anyway. */
-  protected get mayCheckIn(): boolean {
-    return this.consent !== "off" || (!!this.meter && !!this.channel);
+  /** Whether a node may learn of the viewer without consent, because it is measured anyway. */
+  protected get isKnown(): boolean {
+    return !!this.meter && !!this.channel;
   }
 
-  private get nativePlayer(): string | undefined {
-    if (!this.screen.isNative) return undefined;
-    return this.explain(
-      "native_player",
-      "the browser plays the stream itself; let the page prefer its own player where Media Source " +
-        "Extensions exist, for example by asking Hls.isSupported() before canPlayType()",
-    );
-  }
-
-  /** Why the viewer would receive the stream in vain. */
-  private get uselessness(): string | undefined {
-    if (this.supply.proxy.has("staysOut")) return "the stream is marked per viewer";
-    const now = performance.now();
-    const isNeeded = !this.supply.proxy.participation.poll(now, this.isInTree);
-    return (this.useless = isNeeded ? undefined : (this.useless ?? this.whyUnused(now)));
-  }
-
-  private whyUnused(now: number): string {
-    const { origin, proxy } = this.supply;
-    const { participation, lastUrl } = proxy;
-    if (participation.unused === "late")
-      return this.explain(
-        "too_late",
-        "the player needs its segments before the tree has them; let it stay three segments behind " +
-          "live, for example with suggestedPresentationDelay in the MPD",
-      );
-    if (this.screen.live?.paused) return "playback is paused";
-    if (participation.isUnseen(now))
-      return this.explain(
-        "no_worker",
-        `the player reads in a Web Worker, or with a fetch from before this script; for the latter, ${this.workerProblem ?? this.installation.silence}`,
-      );
-    if (this.supply.proxy.has("lacksRanges"))
-      return this.explain(
-        "other_stream",
-        "the CDN ignores Range, so the viewer's own URLs need viewer_address_parts in the policy",
-      );
-    if (participation.hasTaken) return "the player no longer reads the channel's segments";
-    return this.explain(
-      "other_stream",
-      `the tree has none of its segments: it reads ${lastUrl.split("?")[0]}, and the channel "${this.target.channel}" is ${origin ?? "unknown"}`,
-    );
-  }
-
-  /** The worker is installed only for viewers that have agreed, and that the channel admits. */
   private useWorker(): void {
-    if (this.usesWorker || this.screen.live?.paused) return;
+    if (this.usesWorker) return;
     this.usesWorker = true;
     this.installation.install().then(
       () => {
@@ -284,7 +254,7 @@ export class AnyPlayer extends EventTarget {
   private readonly found = (channel: string): void => {
     if (channel === this.target.channel) return;
     // A newcomer has found the channel by its check-in.
-    if (!this.supply.admission.isNewcomer) this.supply.admission.leave();
+    if (!this.supply.admission.isNewcomer) this.supply.admission.stop();
     this.target.channel = this.channel = channel;
     this.supply.setChannel(channel);
     this.look();
@@ -302,16 +272,23 @@ export class AnyPlayer extends EventTarget {
     this.options.onLeft?.(reason);
   };
 
-  /** Tells the page's developer and the node, once for each obstacle. Returns the reason. */
-  private explain(obstacle: Obstacle, why: string): string {
-    this.supply.admission.obstacle = obstacle;
-    if (this.explained.has(obstacle)) return why;
-    this.explained.add(obstacle);
-    console.warn(`Espalier takes no part in this page's playback: ${why}.`);
+  /** Only a page that has tried a service worker may ask the browser about it. */
+  private textOf({ counted, why }: Finding): string {
+    if (counted !== "no_worker") return why;
+    return `${why}; for the latter, ${this.workerProblem ?? this.installation.silence}`;
+  }
+
+  /** Tells the page's developer and the node, once for each cause. */
+  private explain(finding: Finding): void {
+    const { counted } = finding;
+    if (!counted) return;
+    this.supply.admission.obstacle = counted;
+    if (this.explained.has(counted)) return;
+    this.explained.add(counted);
+    console.warn(`Espalier takes no part in this page's playback: ${this.textOf(finding)}.`);
     const [node] = this.options.endpoints;
     const init: RequestInit = { method: "POST", mode: "no-cors", credentials: "omit" };
-    fetch(`${node?.replace(/\/+$/, "")}/bystanders/${obstacle}`, init).catch(() => undefined);
-    return why;
+    fetch(`${node?.replace(/\/+$/, "")}/bystanders/${counted}`, init).catch(() => undefined);
   }
 
   private async uninstall(): Promise<void> {
@@ -377,7 +354,7 @@ export class AnyPlayer extends EventTarget {
   async remove(): Promise<void> {
     clearInterval(this.timer);
     this.meter?.close();
-    this.supply.admission.leave();
+    this.supply.admission.stop();
     this.viewer.close();
     this.tabs.close();
     this.removed.abort();

@@ -4,8 +4,8 @@ import { searchDetached } from "./detached.js";
 
 /** Players give live streams a duration beyond this one in seconds, or one that grows. */
 const ENDLESS = 1e7;
-/** How long a stream plays before the viewer joins, in ms. The start needs the whole network. */
-const START_MS = 3_000;
+/** How often to search for another element while one is known, in ms. */
+const SEARCH_MS = 3_000;
 export const MANIFEST = /\.(m3u8|mpd)($|[?#])/i;
 
 /** A seekable range that ends further ahead does not end at live, in seconds. */
@@ -42,22 +42,18 @@ export class Screen {
   private decoded = 0;
   private lastDecoded = 0;
 
-  /** Returns why the tree is not needed, or undefined if it may be. Called regularly. */
-  look(loadsMedia = false): string | undefined {
+  /** Brings {@link live} up to date. Called regularly. */
+  look(loadsMedia = false): void {
     for (const one of this.detached) if (!plays(one)) this.detached.delete(one);
     const now = performance.now();
     // In picture-in-picture, a video plays on after the page has removed it.
     const isShown = this.element && (this.element.isConnected || plays(this.element));
     if (!isShown || this.element?.currentSrc !== this.source) this.element = undefined;
-    if (!this.element || now - this.searchedAt > START_MS) this.search(now);
+    if (!this.element || now - this.searchedAt > SEARCH_MS) this.search(now);
     // A paused element may have been replaced by another station's.
     const isMissing = loadsMedia && !(this.element && plays(this.element));
     if (!isMissing) this.endSearch?.();
     this.endSearch = isMissing ? (this.endSearch ?? searchDetached(this.detached)) : undefined;
-    if (!this.element) return "the page plays no live stream";
-    // Behind live, a player loads far ahead at once.
-    if (this.left > REACH_MS) return undefined;
-    return now - this.since < START_MS ? "the player has just started" : undefined;
   }
 
   /** Selects the widest live stream, or else the channel's recording. If none plays, one that is paused stays. */
@@ -119,7 +115,8 @@ export class Screen {
     return this.left - this.buffer * (this.element?.playbackRate ?? 1);
   }
 
-  private get left(): number {
+  /** How far the player is behind the end of the stream, in ms, or NaN. */
+  get left(): number {
     const element = this.element ?? this.candidate;
     // Until it has a frame, a live player may not have moved to its start.
     if (!element || (element.readyState < 2 && element.played.length === 0)) return NaN;

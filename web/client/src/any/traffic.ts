@@ -3,7 +3,7 @@ import { timeout } from "../compat/signals.js";
 import { OWN } from "./messages.js";
 
 const MEDIA_TYPE = /^(video|audio)\/(?!.*(mpegurl|dash))|^application\/mp4/i;
-const MEDIA_NAME = /^[^?#]*\.(ts|m4[sav]|mp4|cmf[av]|aac|webm)($|[?#])/i;
+export const MEDIA_NAME = /^[^?#]*\.(ts|m4[sav]|mp4|cmf[av]|aac|webm)($|[?#])/i;
 
 const isMedia = (url: string, type: string | null): boolean =>
   !url.endsWith(OWN) && (MEDIA_TYPE.test(type ?? "") || MEDIA_NAME.test(url));

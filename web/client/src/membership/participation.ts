@@ -2,17 +2,18 @@
  * Decides whether the tree is of use: while the player takes its segments from it, and for a few seconds more.
  * Pure; times are in ms. `peer/proxy/src/membership/participation.rs` has the same rules, and their diagram.
  */
-
-const TIMEOUT_SEGMENTS = 3;
-const TIMEOUT_MARGIN = 4_000;
-const FIRST_USELESS_PAUSE = 8_000;
-const MAX_USELESS_PAUSE = 120_000;
-const FIRST_LATE_PAUSE = 15_000;
-const MAX_LATE_PAUSE = 300_000;
-const LATE_WINDOW = 20;
-const LATE_TRIAL = 5;
-const LINGER = 60_000;
-export const ASSUMED_SEGMENT = 6_000;
+import {
+  ASSUMED_SEGMENT,
+  FIRST_LATE_PAUSE,
+  FIRST_USELESS_PAUSE,
+  LATE_TRIAL,
+  LATE_WINDOW,
+  LINGER,
+  MAX_LATE_PAUSE,
+  MAX_USELESS_PAUSE,
+  TIMEOUT_MARGIN,
+  TIMEOUT_SEGMENTS,
+} from "../constants/proxy/membership/participation.js";
 
 /** Why the tree is of no use. */
 export type Unused = "idle" | "useless" | "late";
@@ -46,6 +47,16 @@ export class Participation {
     this.unused = undefined;
     this.#polledAt = now;
     this.#excused(now);
+  }
+
+  /** Forgets what the tree has done, because the page plays another stream. */
+  reset(now: number): void {
+    this.hasTaken = false;
+    this.#lingersUntil = 0;
+    this.#uselessPause = FIRST_USELESS_PAUSE;
+    this.#latePause = FIRST_LATE_PAUSE;
+    this.#lateBytes = [];
+    this.begin(now);
   }
 
   #excused(now: number): void {

@@ -1,49 +1,28 @@
-/**
- * Checks in at the origin's budget, and so knows whether the viewer is needed, must wait, or is part of a crowd
- * at a full origin. In such a crowd, its player must not add downloads of its own, and the engine alone decides
- * when to use the CDN. A viewer that gets no answer plays, and shares if it may.
- */
-import type { Consent, EspalierOptions } from "../options.js";
+/** The shell of {@link Admission}. It has the timer and the calls, and makes no decisions. */
+import { Admission, type Watcher } from "../membership/admission.js";
+import type { EspalierOptions } from "../options.js";
+import { Device } from "../shell/device.js";
+import { FIRST_UPLOAD } from "../shell/engine_shell.js";
 import { Tokens } from "../shell/tokens.js";
 import type { Viewer } from "../viewer.js";
-import { Refusal, lookUp, type Stream, type Verdict } from "./lookup.js";
+import { Refusal, lookUp, type CheckIn, type Stream } from "./lookup.js";
 
-/** How long a viewer that found the origin full counts as a newcomer, in ms. */
-const NEW_MS = 20_000;
-/** How long a viewer does without the first answer before it joins, in ms. */
-const PATIENCE_MS = 3_000;
-/** How often a viewer that need not check in looks whether that has changed, in ms. */
-const LOOK_MS = 5_000;
-
-export const NOT_NEEDED = "the origin does not need viewers to share now";
-
-/** What a front end knows of its viewer. */
-export interface Visitor {
-  readonly consent: Consent;
-  /** The media bytes that it has got from the CDN. */
-  readonly fromCdn: number;
-  /** Whether its player can be held back, and kept at the lowest rendition. */
-  readonly isSteered?: boolean;
-}
+type Query = Parameters<typeof lookUp>[1];
 
 export class AdmissionClient {
-  /** Undefined until a node has answered, or failed to. */
-  verdict: Verdict | undefined;
+  readonly engine = new Admission();
   /** The rate of the player's last download. */
   downloadBps = 0;
   /** Why the viewer receives nothing from the trees, although it has a session. */
   pause: string | undefined;
   /** What has last made the viewer leave the trees, as in `CheckInRequest.outside`. */
   obstacle: string | undefined;
-  /** What the last check-in has said of that. */
-  #outside: string | undefined;
-  #newUntil = 0;
-  #patientUntil = Infinity;
+  #device: Device | undefined;
   #timer: ReturnType<typeof setTimeout> | undefined;
   #token: string | undefined;
   /** Counts the failed calls, and so selects the node. */
   #turn = 0;
-  #checkIn: (() => Promise<void>) | undefined;
+  #poll: (() => Promise<void>) | undefined;
 
   constructor(
     private readonly viewer: Pick<Viewer, "peer" | "hasSession" | "isCdnRationed">,
@@ -54,72 +33,67 @@ export class AdmissionClient {
   ) {}
 
   /**
-   * Begins to check in, unless it has. No call is made while `visitor` returns nothing. `follow` is called after
-   * each one, with the channel if the viewer should join before its first segment.
+   * Begins to check in, unless it has. `follow` is called after each call, with the channel if the viewer should
+   * join before its first segment.
    */
-  async attend(
-    query: () => Parameters<typeof lookUp>[1],
-    visitor: () => Visitor | undefined,
+  async start(
+    query: () => Query,
+    watcher: () => Watcher,
     follow: (joins?: string | null) => void,
   ): Promise<void> {
-    if (this.#checkIn) return;
-    const checkIn = async (): Promise<void> => {
+    if (this.#poll) return;
+    const { engine } = this;
+    const poll = async (): Promise<void> => {
       clearTimeout(this.#timer);
-      const [before, who] = [this.verdict, visitor()];
-      // A node that counts no others still wants to know when the viewer joins or leaves the trees.
-      if (who && (!before || before.again_ms || this.#outside !== this.#whyOutside(who))) {
-        const found = await this.#ask(query(), who);
-        if (this.#checkIn !== checkIn) return;
-        const verdict = (this.verdict = found ?? { ...before, place: 0, lowered: false });
-        const { origin_full: isFull = false, place = 0 } = verdict;
-        const joins = isFull && !place && who.consent !== "off" && (!before || before.place);
-        if (joins) this.#newUntil = performance.now() + NEW_MS;
-        follow(joins ? found?.channel : undefined);
+      const checkIn = this.#checkIn(watcher());
+      if (checkIn) {
+        const found = await this.#call(query(), checkIn);
+        if (this.#poll !== poll) return;
+        follow(engine.answered(found, performance.now()) ? found?.channel : undefined);
+        const { origin_full: isFull = false, place = 0 } = engine.verdict ?? {};
         this.options.onAdmission?.({ isNeeded: this.isNeeded, place, isFull });
       }
       clearTimeout(this.#timer);
-      const again = this.verdict ? this.verdict.again_ms || LOOK_MS : 1_000;
-      this.#timer = setTimeout(() => void checkIn(), again);
+      if (this.#poll === poll) this.#timer = setTimeout(() => void poll(), engine.interval);
     };
-    this.#patientUntil = performance.now() + PATIENCE_MS;
-    await (this.#checkIn = checkIn)();
+    this.#device = new Device(() => undefined);
+    this.#poll = poll;
+    engine.begin(performance.now());
+    await poll();
   }
 
   /** Checks in at once, because the viewer's consent has changed. */
   refresh(): void {
-    if (this.verdict?.again_ms) void this.#checkIn?.();
+    if (this.engine.isCounted) void this.#poll?.();
   }
 
-  /** Stops, so that the viewer can attend another channel. */
-  leave(): void {
+  /** Stops, so that the viewer can start with another channel. */
+  stop(): void {
     clearTimeout(this.#timer);
-    this.#checkIn = this.verdict = this.obstacle = undefined;
+    this.#device?.close();
+    this.#poll = this.obstacle = undefined;
+    this.engine.end();
   }
 
-  #whyOutside({ consent }: Visitor): string {
-    if (this.viewer.hasSession) return "";
-    return this.obstacle ?? (consent === "off" ? "no_consent" : "no_session");
+  #checkIn(watcher: Watcher): CheckIn | undefined {
+    const { mobile = false, canSpare = false } = this.#device?.profile ?? {};
+    return this.engine.checkIn({
+      ...watcher,
+      uploadBps: this.options.uploadBps ?? FIRST_UPLOAD,
+      mobile,
+      canSpare,
+      hasSession: this.viewer.hasSession,
+      isPaused: !!this.pause,
+      obstacle: this.obstacle,
+      downloadBps: this.downloadBps,
+    });
   }
 
-  async #ask(query: Parameters<typeof lookUp>[1], who: Visitor): Promise<Stream | undefined> {
-    const { viewer, verdict, options, downloadBps } = this;
-    const { endpoints, token, uploadBps = 1 } = options;
+  async #call(query: Query, checkIn: CheckIn): Promise<Stream | undefined> {
+    const { endpoints, token } = this.options;
+    const said = { ...query, peer: this.viewer.peer, ...checkIn };
     this.downloadBps = 0;
     try {
-      const uploads = who.consent === "share" && !/Mobi|Android/.test(navigator.userAgent);
-      const said = {
-        ...query,
-        peer: viewer.peer,
-        agreed: who.consent !== "off",
-        upload_bps: uploads ? uploadBps : 0,
-        admitted: !who.isSteered || (!!verdict && !verdict.place),
-        place: verdict?.place,
-        can_lower: who.isSteered,
-        in_tree: viewer.hasSession && !this.pause,
-        outside: (this.#outside = this.#whyOutside(who)),
-        bytes_from_cdn: who.fromCdn,
-        download_bps: downloadBps,
-      };
       this.#token ??= token && (await new Tokens(token).next());
       return await lookUp(endpoints[this.#turn % endpoints.length] ?? "", said, this.#token);
     } catch (error) {
@@ -130,19 +104,15 @@ export class AdmissionClient {
     }
   }
 
-  /** Whether the viewer should share, or be asked to. */
   get isNeeded(): boolean {
-    return this.verdict?.needed ?? (!!this.verdict || performance.now() > this.#patientUntil);
-  }
-
-  get isWaiting(): boolean {
-    return !!this.verdict?.place;
+    return this.engine.isNeeded(performance.now());
   }
 
   get isNewcomer(): boolean {
-    return performance.now() < this.#newUntil;
+    return this.engine.isNewcomer(performance.now());
   }
 
+  /** Whether the player must add no downloads of its own, so that the relay engine alone uses the CDN. */
   get sparesCdn(): boolean {
     return this.viewer.hasSession && (this.isNewcomer || this.viewer.isCdnRationed);
   }

@@ -7,6 +7,19 @@ import { Tokens } from "../shell/tokens.js";
 
 const ANSWER_MS = 10_000;
 
+/** What a viewer says when it checks in. See `CheckInRequest` in `origin.proto`. */
+export interface CheckIn {
+  readonly agreed: boolean;
+  readonly upload_bps: number;
+  readonly admitted: boolean;
+  readonly place: number;
+  readonly can_lower: boolean;
+  readonly in_tree: boolean;
+  readonly outside: string;
+  readonly bytes_from_cdn: number;
+  readonly download_bps: number;
+}
+
 /** The answer to a check-in. See `CheckInResponse` in `origin.proto`. */
 export interface Verdict {
   readonly again_ms?: number;

@@ -72,7 +72,7 @@ export interface Uses {
 export class ProxyEngine {
   readonly urls = new Urls();
   reception: Reception;
-  participation = new Participation();
+  readonly participation = new Participation();
   readonly #context: Context;
   readonly #rate = new Rate();
   readonly #matchers = new Map<MasterTrack["kind"], Matcher>();

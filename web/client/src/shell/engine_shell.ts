@@ -34,7 +34,7 @@ import { FEED, Signatures } from "./signatures.js";
 import { assignmentEvent, commandToWire, welcomeEvent } from "./translate.js";
 
 /** The upload in bit/s that a viewer offers before its line is known. */
-const FIRST_UPLOAD = 3_000_000;
+export const FIRST_UPLOAD = 3_000_000;
 
 export class EngineShell {
   /** Vue wraps only plain objects in proxies, through which private members cannot be read. */
