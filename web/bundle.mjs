@@ -113,6 +113,8 @@ async function bundled(entry, outfile, plugins) {
   const small = await minify(code, {
     module: true,
     ...SMALLEST,
+    // No code in these bundles reads a property only for the effect of its getter.
+    compress: { ...SMALLEST.compress, passes: 3, pure_getters: true },
     sourceMap: { content: map, includeSources: true },
   });
   const name = basename(outfile);

@@ -158,7 +158,7 @@ export class EspalierPlayer {
       performance.now(),
     );
     if (!judgement) return;
-    this.follow(judgement.why);
+    this.joinOrLeave(judgement.why);
     if (!judgement.counted) return;
     admission.obstacle = judgement.counted;
     const sources = this.watched.map(({ source }) => source);
@@ -183,12 +183,12 @@ export class EspalierPlayer {
         isWanted,
         this.watched.some(({ source }) => source !== undefined),
       );
-      this.follow("no player has loaded the stream");
+      this.joinOrLeave("no player has loaded the stream");
     }, after);
   }
 
   /** Joins or leaves the tree if the last event calls for that. `reason` names the event. */
-  private follow(reason: string): void {
+  private joinOrLeave(reason: string): void {
     if (!this.supply) return;
     const isAbsent = this.watched.every(({ absence }) => absence);
     const { engine } = this.supply.admission;
@@ -222,7 +222,7 @@ export class EspalierPlayer {
       !!supply?.proxy.participation.lingers(performance.now());
     const changed = () => {
       if (player.isDestroyed) this.players.delete(hls);
-      this.follow(player.absence ?? "");
+      this.joinOrLeave(player.absence ?? "");
     };
     const player: WatchedPlayer = new WatchedPlayer(hls, serves, changed, () => {
       this.meter?.follow(this.showing?.[1].media);
@@ -278,7 +278,7 @@ export class EspalierPlayer {
         this.restraints.get(hls)?.();
         if (joins && player.isOurs) player.join();
       }
-      this.follow(NOT_NEEDED);
+      this.joinOrLeave(NOT_NEEDED);
     });
   };
 
@@ -287,7 +287,7 @@ export class EspalierPlayer {
     this.consent = agreed(value);
     if (this.options.onOrigin && this.supply?.origin === undefined) this.queryUrl(true, 0);
     this.supply?.admission.refresh();
-    this.follow("the viewer's consent has changed");
+    this.joinOrLeave("the viewer's consent has changed");
   }
 
   /** The bytes of media since the player was created. */

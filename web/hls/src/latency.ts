@@ -51,10 +51,10 @@ export function stayNear(hls: Hls, own: Partial<HlsConfig>, isInTree: () => bool
       if (distance.hasOwnSpeed) setMaxSpeed(1);
     },
     pause: () => {
-      distance.stopped();
+      distance.stopFollowing();
     },
     seeking: () => {
-      distance.sought(media?.currentTime ?? 0);
+      distance.seekedTo(media?.currentTime ?? 0);
     },
   });
 

@@ -57,7 +57,7 @@ export class Admission {
   }
 
   /** Forgets the verdict, so that the viewer can check in for another channel. */
-  end(): void {
+  forgetVerdict(): void {
     this.verdict = undefined;
     this.#answerDueAt = Infinity;
   }
@@ -94,7 +94,7 @@ export class Admission {
   }
 
   /** When to look again whether a call is due. */
-  get interval(): number {
+  get pollInterval(): number {
     return this.verdict ? this.verdict.again_ms || SETTLED_INTERVAL : FIRST_INTERVAL;
   }
 

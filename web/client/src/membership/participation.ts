@@ -50,7 +50,7 @@ export class Participation {
   }
 
   /** Forgets what the tree has done, because the page plays another stream. */
-  reset(now: number): void {
+  beginStream(now: number): void {
     this.hasTaken = false;
     this.#lingersUntil = 0;
     this.#uselessPause = FIRST_USELESS_PAUSE;
@@ -140,10 +140,5 @@ export class Participation {
   /** Whether the player has taken nothing, although there was time for a segment. */
   hasFoundNothing(now: number): boolean {
     return !this.hasTaken && this.isLongAgo(this.#takenAt, now);
-  }
-
-  /** Whether the player's requests do not pass the page's wrappers or the worker. */
-  isUnseen(now: number): boolean {
-    return this.hasFoundNothing(now) && !this.lingers(now) && this.isLongAgo(this.requestedAt, now);
   }
 }

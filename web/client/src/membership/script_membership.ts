@@ -87,7 +87,7 @@ export class ScriptMembership {
     const isReady = !unready && (!finding || finding.why === NOT_NEEDED);
     const beginsPlaying = isReady && !this.#hasPlayed;
     this.#hasPlayed ||= isReady;
-    const wantsWorker = scene.hasOwnWorker || this.participation.isUnseen(now);
+    const wantsWorker = scene.hasOwnWorker || isUnseen(this.participation, now);
     const stays = scene.isInTree && !finding && scene.consent !== "off";
     return {
       finding,
@@ -105,7 +105,7 @@ export class ScriptMembership {
       this.#streamSince = streamSince;
       this.#presence = new Presence();
       // A newcomer has joined for this stream, before it was found on the page.
-      if (!this.admission.isNewcomer(now)) this.participation.reset(now);
+      if (!this.admission.isNewcomer(now)) this.participation.beginStream(now);
     }
     const idleness = streamSince === undefined ? NO_STREAM : undefined;
     // Behind live, a player loads far ahead at once.
@@ -135,7 +135,7 @@ export class ScriptMembership {
 function whyUnused(scene: Scene, participation: Participation, now: number): Finding {
   if (participation.unused === "late") return TOO_LATE;
   if (scene.isPaused) return { why: "playback is paused" };
-  if (participation.isUnseen(now))
+  if (isUnseen(participation, now))
     return {
       counted: "no_worker",
       why: "the player reads in a Web Worker, or with a fetch from before this script",
@@ -150,4 +150,10 @@ function whyUnused(scene: Scene, participation: Participation, now: number): Fin
     counted: "other_stream",
     why: `the tree has none of its segments: it reads ${scene.lastUrl.split("?")[0]}, and the channel "${scene.channel}" is ${scene.origin ?? "unknown"}`,
   };
+}
+
+/** Whether the player's requests do not pass the page's wrappers or the worker. */
+function isUnseen(participation: Participation, now: number): boolean {
+  const isSilent = participation.isLongAgo(participation.requestedAt, now);
+  return participation.hasFoundNothing(now) && !participation.lingers(now) && isSilent;
 }

@@ -43,9 +43,10 @@ export class AdmissionClient {
   ): Promise<void> {
     if (this.#poll) return;
     const { engine } = this;
+    const device = new Device(() => undefined);
     const poll = async (): Promise<void> => {
       clearTimeout(this.#timer);
-      const checkIn = this.#checkIn(watcher());
+      const checkIn = this.#checkIn(watcher(), device);
       if (checkIn) {
         const found = await this.#call(query(), checkIn);
         if (this.#poll !== poll) return;
@@ -54,9 +55,9 @@ export class AdmissionClient {
         this.options.onAdmission?.({ isNeeded: this.isNeeded, place, isFull });
       }
       clearTimeout(this.#timer);
-      if (this.#poll === poll) this.#timer = setTimeout(() => void poll(), engine.interval);
+      if (this.#poll === poll) this.#timer = setTimeout(() => void poll(), engine.pollInterval);
     };
-    this.#device = new Device(() => undefined);
+    this.#device = device;
     this.#poll = poll;
     engine.begin(performance.now());
     await poll();
@@ -72,16 +73,14 @@ export class AdmissionClient {
     clearTimeout(this.#timer);
     this.#device?.close();
     this.#poll = this.obstacle = undefined;
-    this.engine.end();
+    this.engine.forgetVerdict();
   }
 
-  #checkIn(watcher: Watcher): CheckIn | undefined {
-    const { mobile = false, canSpare = false } = this.#device?.profile ?? {};
+  #checkIn(watcher: Watcher, device: Device): CheckIn | undefined {
     return this.engine.checkIn({
       ...watcher,
+      ...device.profile,
       uploadBps: this.options.uploadBps ?? FIRST_UPLOAD,
-      mobile,
-      canSpare,
       hasSession: this.viewer.hasSession,
       isPaused: !!this.pause,
       obstacle: this.obstacle,

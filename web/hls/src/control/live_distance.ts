@@ -87,13 +87,13 @@ export class LiveDistance {
     this.hasOwnSpeed = speed < 1 || speed > maxSpeed;
   }
 
-  stopped(): void {
+  stopFollowing(): void {
     this.#isFollowing = false;
   }
 
   /** Records a seek. hls.js itself skips forward over gaps. */
-  sought(position: number): void {
-    if (position < this.#position) this.stopped();
+  seekedTo(position: number): void {
+    if (position < this.#position) this.stopFollowing();
   }
 
   /**
@@ -136,7 +136,7 @@ export class LiveDistance {
   skipsOutage(listing: Listing, playhead: Playhead): boolean {
     const { currentTime, readyState, seeking, windowStart, isInTree } = playhead;
     // The playlist may arrive before the event of a seek.
-    this.sought(currentTime);
+    this.seekedTo(currentTime);
     const isAtItsDistance = this.#isAtItsDistance(listing, playhead);
     this.#position = currentTime;
     if (isAtItsDistance) {
