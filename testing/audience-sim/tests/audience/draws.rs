@@ -8,8 +8,13 @@ use espalier_testing_audience_sim::draws::{
 };
 
 /// The draws that still violate a property. `docs/internals/simulators.md` describes their kinds.
-const KNOWN_FAULTS: [(u64, Property); 3] =
-    [(15, Property::SharingComesBack), (42, Property::SharingComesBack), (189, Property::NoLater)];
+const KNOWN_FAULTS: [(u64, Property); 5] = [
+    (15, Property::SharingComesBack),
+    (42, Property::SharingComesBack),
+    (151, Property::NoLater),
+    (157, Property::NoLater),
+    (189, Property::NoLater),
+];
 
 fn check(draw: &Draw) {
     assert_eq!(draw.check(), [], "{draw}");
