@@ -14,7 +14,8 @@
 //! A [`Network`] is ideal at first: it has latencies and uplinks, and is fast enough for thousands of
 //! peers. [`audience`] puts it on lines with queues, loss and congestion control, and compares what
 //! viewers see with and without Espalier. [`draws`] does the same for random combinations of CDNs,
-//! streams and viewers. The players of both request their media from the real proxy engine.
+//! streams and viewers. The players of both request their media from the real proxy engine, or through
+//! a page that runs the code for browsers in a process of Node.js.
 //!
 //! Invariant: the same calls produce exactly the same run. There is no clock, and the only
 //! randomness is what the caller provides.

@@ -124,7 +124,7 @@ fn edges<'a>(
 fn outcome(viewers: Vec<Viewer>, signer: &Signer, mut network: Network) -> Outcome {
     let now = network.now;
     let natives = network.nodes.keys().map(|peer| (*peer, network.report_of(*peer)));
-    let pages = network.gateway.reports().map(|(peer, report)| (peer, report.clone()));
+    let pages = network.gateway.reports().map(|(peer, report)| (peer, *report));
     let reports: Vec<_> = natives.chain(pages).collect();
     let users = |says: fn(&PeerReport) -> bool| {
         reports.iter().filter(|(_, report)| says(report)).map(|(peer, _)| peer.0).collect()

@@ -221,7 +221,9 @@ impl Network {
     /// Tells a page that the other end has closed the connection with this flow towards it.
     pub(crate) fn close_at_page(&mut self, peer: PeerId, flow: FlowId) {
         let Some(Endpoint { connection, .. }) = self.end_of_flow(peer, flow) else { return };
-        self.pages.entry(peer).and_modify(|page| drop(page.connections.remove(&connection)));
+        if let Some(page) = self.pages.get_mut(&peer) {
+            page.connections.remove(&connection);
+        }
         self.tell_page(peer, Input::Closed { connection });
     }
 }

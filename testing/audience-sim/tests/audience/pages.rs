@@ -10,7 +10,7 @@ use crate::scene;
 fn resembles_browsers(scene: Scene, offload: fn(&Figures) -> f64, real: f64, points: f64) {
     let mut simulated = [1, 2, 3].map(|seed| offload(&scene.run(seed, Delivery::Espalier)));
     simulated.sort_by(f64::total_cmp);
-    println!("{}: {simulated:.1?} beside {real}", scene.name);
+    eprintln!("{}: {simulated:.1?} beside {real}", scene.name);
     assert!((simulated[1] - real).abs() <= points, "{simulated:.1?} instead of {real}");
 }
 

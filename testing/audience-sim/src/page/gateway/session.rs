@@ -111,7 +111,7 @@ impl Network {
             }
             Kind::Report(report) => {
                 let report = convert::report(&report);
-                self.gateway.visitor(peer).last_report = report.clone();
+                self.gateway.visitor(peer).last_report = report;
                 CellEvent::Report { peer, report }
             }
             Kind::WantTracks(wanted) => {
