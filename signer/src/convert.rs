@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use espalier_media::{
-    ByteRange, ObjectKey, ObjectKind, SignedStatement, StatementError, TrustedKeys,
+    ByteRange, SignedStatement, StatementError, TrustedKeys,
 };
 use espalier_proto::v1::{self, feed_message::Kind};
 use espalier_proto::wire::v1 as wire;
@@ -13,7 +13,7 @@ use crate::status::{Announcement, OriginState, OriginStatus};
 pub(crate) fn to_message(event: &FeedEvent) -> v1::FeedMessage {
     let kind = match event {
         FeedEvent::Announce(announcement) => Kind::Announce(v1::Announce {
-            object: Some(key_to_wire(&announcement.key)),
+            object: Some(announcement.key.into()),
             uri: announcement.uri.clone(),
             byte_range: announcement
                 .byte_range
@@ -83,21 +83,6 @@ fn announcement(announce: v1::Announce) -> Result<Announcement, FeedMessageError
         return Err(FeedMessageError::Announcement);
     }
     Ok(Announcement { key, uri: announce.uri, byte_range })
-}
-
-pub(crate) fn key_to_wire(key: &ObjectKey) -> wire::ObjectKey {
-    let kind = match key.kind {
-        ObjectKind::Init => wire::ObjectKind::Init,
-        ObjectKind::Part => wire::ObjectKind::Part,
-        ObjectKind::Segment => wire::ObjectKind::Segment,
-    };
-    wire::ObjectKey {
-        track: key.track.0,
-        epoch: key.epoch,
-        kind: kind.into(),
-        sequence: key.sequence,
-        part: key.part,
-    }
 }
 
 fn state_to_wire(state: OriginState) -> v1::OriginState {

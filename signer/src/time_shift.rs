@@ -18,7 +18,7 @@ use tokio::time::sleep;
 use tonic::Status;
 use tonic::transport::Channel;
 
-use crate::convert::{key_to_wire, to_message};
+use crate::convert::to_message;
 use crate::feed::{FeedEvent, StatementFeed};
 use crate::fetch::OriginClient;
 
@@ -229,7 +229,7 @@ impl Archivist {
     async fn send(&self, step: Step, out: &Messages) -> Option<()> {
         match step {
             Step::Locate(key) => {
-                out.send(FeedMessage { kind: Some(Kind::Located(key_to_wire(&key))) }).await.ok()
+                out.send(FeedMessage { kind: Some(Kind::Located(key.into())) }).await.ok()
             }
             Step::Describe(segment) => self.describe(segment, out).await,
             Step::Hash(_) | Step::Check(..) => Some(()),

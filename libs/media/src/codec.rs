@@ -186,7 +186,7 @@ fn track_header_from_wire(header: wire::TrackHeader) -> Result<TrackHeader, Inva
 
 fn descriptor_to_wire(descriptor: &Descriptor) -> wire::Descriptor {
     wire::Descriptor {
-        key: Some(key_to_wire(&descriptor.key)),
+        key: Some(descriptor.key.into()),
         length: descriptor.length,
         chunk_hashes: descriptor.chunk_hashes.concatenated().clone(),
         duration_us: u64::try_from(descriptor.duration.as_micros()).unwrap_or(u64::MAX),
@@ -235,18 +235,14 @@ fn unread_from_wire(mut object: wire::Descriptor) -> Result<Descriptor, InvalidS
     Ok(Descriptor { is_unread: true, byte_range: range, ..descriptor_from_wire(object)? })
 }
 
-fn key_to_wire(key: &ObjectKey) -> wire::ObjectKey {
-    let kind = match key.kind {
-        ObjectKind::Init => wire::ObjectKind::Init,
-        ObjectKind::Part => wire::ObjectKind::Part,
-        ObjectKind::Segment => wire::ObjectKind::Segment,
-    };
-    wire::ObjectKey {
-        track: key.track.0,
-        epoch: key.epoch,
-        kind: kind.into(),
-        sequence: key.sequence,
-        part: key.part,
+impl From<ObjectKey> for wire::ObjectKey {
+    fn from(ObjectKey { track, epoch, sequence, kind, part }: ObjectKey) -> Self {
+        let kind = match kind {
+            ObjectKind::Init => wire::ObjectKind::Init,
+            ObjectKind::Part => wire::ObjectKind::Part,
+            ObjectKind::Segment => wire::ObjectKind::Segment,
+        };
+        Self { track: track.0, epoch, kind: kind.into(), sequence, part }
     }
 }
 

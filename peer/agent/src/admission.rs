@@ -9,7 +9,7 @@ use espalier_peer_proxy::membership::{
 };
 use espalier_proto::v1;
 use espalier_proto::v1::origin_service_client::OriginServiceClient;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 
 use crate::AgentConfig;
@@ -41,24 +41,19 @@ impl AdmissionClient {
 
     /// Never returns.
     pub(crate) async fn run(mut self, caller: impl Fn() -> Caller) {
-        let started = Instant::now();
-        let mut admission = Admission::new(Duration::ZERO);
+        let mut admission = Admission::default();
         loop {
             let caller = caller();
-            let visitor = self.visitor(&caller);
-            let Some(check_in) = admission.check_in(&visitor, started.elapsed()) else {
-                sleep(admission.interval(&visitor)).await;
-                continue;
-            };
-            let call = Box::pin(self.call(check_in, &caller.token));
-            let answer = timeout(ANSWER_TIMEOUT, call).await.ok().flatten();
-            if answer.is_none() {
-                self.client = None;
-                self.nodes.advance();
+            if let Some(check_in) = admission.check_in(&self.visitor(&caller)) {
+                let call = Box::pin(self.call(check_in, &caller.token));
+                let answer = timeout(ANSWER_TIMEOUT, call).await.ok().flatten();
+                if answer.is_none() {
+                    self.client = None;
+                    self.nodes.advance();
+                }
+                self.follow(admission.answered(answer));
             }
-            let verdict = admission.answered(answer, started.elapsed());
-            self.follow(verdict);
-            sleep(verdict.again).await;
+            sleep(admission.poll_interval()).await;
         }
     }
 

@@ -276,7 +276,6 @@ fn check_in(
         consent: if config.role == PeerRole::Consumer { Consent::Receive } else { Consent::Share },
         upload_bps: config.upload_bps,
         is_mobile: config.profile.device == DeviceClass::Mobile,
-        can_spare: config.profile.can_spare,
     };
     let caller = move || Caller { token: token.clone(), offer, is_known: true };
     Ok(Some(tokio::spawn(AdmissionClient::new(config, nodes, Arc::clone(proxy)).run(caller))))

@@ -125,7 +125,7 @@ test("a live stream is preferred to a wider film that was taken for the channel'
   vi.stubGlobal("document", { querySelectorAll: () => [film, stream] });
   for (let look = 0; look < 3; look++) {
     screen.look();
-    screen.confirmed = film.currentSrc;
+    screen.choice.confirmed = film.currentSrc;
     stream.duration += 4;
     vi.advanceTimersByTime(4_000);
   }

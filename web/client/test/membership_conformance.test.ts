@@ -68,7 +68,6 @@ function visitorOf({ consent = "share", is = [] }: any): Visitor {
     consent,
     uploadBps: 5_000_000,
     mobile: is.includes("mobile"),
-    canSpare: is.includes("sparing"),
     isKnown: is.includes("known"),
     isWatching: !is.includes("idle"),
     isSteered: true,
@@ -91,6 +90,7 @@ test.each<[string, any]>(Object.entries(cases.check_ins))("%s", (_, steps) => {
     expect(checkIn ?? null, `step ${index}`).toEqual(says && expect.objectContaining(says));
     if (!checkIn) continue;
     admission.answered(answer ?? undefined, now);
+    if (step.looks_after_ms) expect(admission.pollInterval).toBe(step.looks_after_ms);
     if (shares !== undefined) expect(admission.isNeeded(now) && !admission.isWaiting).toBe(shares);
   }
 });

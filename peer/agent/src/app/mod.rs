@@ -56,7 +56,6 @@ impl Terms {
             consent: if self.is_paused { Consent::Off } else { self.consent },
             upload_bps,
             is_mobile: self.profile.device == DeviceClass::Mobile,
-            can_spare: self.profile.can_spare,
         };
         let is_known = is_measured || self.consent != Consent::Off;
         Caller { token: self.token.clone(), offer, is_known }

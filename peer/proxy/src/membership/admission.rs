@@ -2,7 +2,7 @@
 //!
 //! Invariant: a viewer that gets no answer plays, and shares if it may.
 //!
-//! Unlike a page, a native viewer cannot lower its rendition, and repeats a call that was not answered.
+//! Unlike a page, a native viewer cannot lower its rendition.
 
 use std::time::Duration;
 
@@ -10,12 +10,8 @@ use std::time::Duration;
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often a viewer that the node does not count looks whether it has joined or left the trees.
 const SETTLED_INTERVAL: Duration = Duration::from_secs(5);
-/// The pause after a call that was not answered.
-const RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// How often a viewer looks whether its player has begun, or it may call.
-const IDLE_INTERVAL: Duration = Duration::from_millis(500);
-/// How long a viewer counts while its player has yet to begin.
-const EXPECTED: Duration = Duration::from_secs(10);
+/// How often a viewer that has never called looks whether it may.
+const FIRST_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What the viewer has agreed to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,8 +33,6 @@ pub struct Offer {
     pub upload_bps: u64,
     /// Whether it is a phone or a tablet.
     pub is_mobile: bool,
-    /// Whether it is on Wi-Fi or a cable, and has enough power.
-    pub can_spare: bool,
 }
 
 /// What the shell knows of its viewer.
@@ -102,25 +96,19 @@ impl Verdict {
 }
 
 /// A viewer's side of its check-ins.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Admission {
+    /// `None` until a node has answered, or failed to.
     verdict: Option<Verdict>,
     said: Option<CheckIn>,
-    expected_until: Duration,
 }
 
 impl Admission {
-    /// Begins for a viewer whose player is about to start.
-    #[must_use]
-    pub fn new(now: Duration) -> Self {
-        Self { verdict: None, said: None, expected_until: now + EXPECTED }
-    }
-
     /// Returns what to say, if a call is due.
-    pub fn check_in(&mut self, visitor: &Visitor, now: Duration) -> Option<CheckIn> {
+    pub fn check_in(&mut self, visitor: &Visitor) -> Option<CheckIn> {
         let agreed = visitor.offer.consent != Consent::Off;
         let may_call = agreed || visitor.is_known;
-        let counts = visitor.is_watching || now <= self.expected_until;
+        let counts = visitor.is_watching || self.verdict.is_none_or(Verdict::is_waiting);
         if !may_call || !counts || self.is_settled(visitor) {
             return None;
         }
@@ -138,10 +126,14 @@ impl Admission {
         }))
     }
 
-    /// Returns when to look again if no call is due.
+    /// Returns when to look again whether a call is due.
     #[must_use]
-    pub fn interval(&self, visitor: &Visitor) -> Duration {
-        if self.is_settled(visitor) { SETTLED_INTERVAL } else { IDLE_INTERVAL }
+    pub fn poll_interval(&self) -> Duration {
+        match self.verdict {
+            None => FIRST_INTERVAL,
+            Some(Verdict { again: Duration::ZERO, .. }) => SETTLED_INTERVAL,
+            Some(Verdict { again, .. }) => again,
+        }
     }
 
     /// A node that counts no others still wants to know when the viewer joins or leaves the trees.
@@ -151,13 +143,10 @@ impl Admission {
     }
 
     /// Takes the answer, or `None` if none came. Returns the verdict to follow.
-    pub fn answered(&mut self, answer: Option<Verdict>, now: Duration) -> Verdict {
-        let is_needed = self.verdict.is_none_or(|verdict| verdict.is_needed);
-        let verdict = answer.unwrap_or(Verdict { again: RETRY_INTERVAL, is_needed, place: 0 });
-        if verdict.is_waiting() {
-            self.expected_until = now + EXPECTED;
-        }
-        *self.verdict.insert(verdict)
+    pub fn answered(&mut self, answer: Option<Verdict>) -> Verdict {
+        let unknown = Verdict { again: Duration::ZERO, is_needed: true, place: 0 };
+        let unchanged = Verdict { place: 0, ..self.verdict.unwrap_or(unknown) };
+        *self.verdict.insert(answer.unwrap_or(unchanged))
     }
 }
 
@@ -172,9 +161,8 @@ impl Visitor {
 }
 
 impl Offer {
-    /// The node prefers viewers that offer more, and counts on their upload.
+    /// The node prefers viewers that offer more, and counts on their upload. Most policies let no phone serve.
     fn offered_bps(self) -> u64 {
-        let can_upload = !self.is_mobile || self.can_spare;
-        if self.consent == Consent::Share && can_upload { self.upload_bps } else { 0 }
+        if self.consent == Consent::Share && !self.is_mobile { self.upload_bps } else { 0 }
     }
 }

@@ -137,12 +137,7 @@ fn visitor(step: &Value) -> Visitor {
         _ => Consent::Share,
     };
     Visitor {
-        offer: Offer {
-            consent,
-            upload_bps: 5_000_000,
-            is_mobile: is("mobile"),
-            can_spare: is("sparing"),
-        },
+        offer: Offer { consent, upload_bps: 5_000_000, is_mobile: is("mobile") },
         is_known: is("known"),
         is_watching: !is("idle"),
         has_session: is("in_session"),
@@ -167,10 +162,9 @@ fn answer(step: &Value) -> Option<Verdict> {
 #[test]
 fn a_viewer_checks_in_as_the_shared_cases_say() {
     for (name, steps) in cases("check_ins").as_object().unwrap() {
-        let mut admission = Admission::new(Duration::ZERO);
-        for (index, step) in (0..).zip(steps.as_array().unwrap()) {
-            let now = SECOND * 6 * index;
-            let check_in = admission.check_in(&visitor(step), now);
+        let mut admission = Admission::default();
+        for step in steps.as_array().unwrap() {
+            let check_in = admission.check_in(&visitor(step));
             assert_eq!(check_in.is_none(), step["says"].is_null(), "{name}: {step}");
             let Some(check_in) = check_in else { continue };
             let said = json!({
@@ -184,7 +178,10 @@ fn a_viewer_checks_in_as_the_shared_cases_say() {
             for (field, expected) in step["says"].as_object().unwrap() {
                 assert_eq!(&said[field], expected, "{name}: {field} in {step}");
             }
-            let verdict = admission.answered(answer(step), now);
+            let verdict = admission.answered(answer(step));
+            if let Some(interval) = millis(&step["looks_after_ms"]) {
+                assert_eq!(admission.poll_interval(), interval, "{name}: {step}");
+            }
             if let Some(shares) = step["shares"].as_bool() {
                 assert_eq!(verdict.shares(), shares, "{name}: {step}");
             }

@@ -1,26 +1,13 @@
 /** Finds the public channel of what the page plays, for a page that names none. */
+import { ChannelSearch } from "../membership/channel_search.js";
 import { lookUp } from "../players/lookup.js";
 import { problemOf } from "../shell/session.js";
 import { MANIFEST } from "./screen.js";
 
-/** How often to ask again without a session, in ms. An idle channel may have been deleted. */
-const AGAIN_MS = 60_000;
-/** A playlist that was not loaded for this time belongs to a new stream when it is loaded again. */
-const RELOADED_MS = 15_000;
-const MAX_KNOWN = 64;
-/** How many addresses are tried for a stream. Its master playlist is loaded first. */
-const TRIED = 3;
-
 export class ChannelFinder {
   /** Why the channel of the present stream is unknown. */
   problem: string | undefined;
-  /** When each playlist was last loaded, by its address without the query, which may be secret. */
-  private readonly loaded = new Map<string, number>();
-  /** The addresses that are new since the present stream was noticed, and those that are its own. */
-  private fresh: string[] = [];
-  private own: string[] = [];
-  private stream = -1;
-  private askedAt = 0;
+  private readonly search = new ChannelSearch();
   private turn = 0;
 
   constructor(
@@ -30,7 +17,7 @@ export class ChannelFinder {
   ) {
     const observer = new PerformanceObserver((entries) => {
       for (const { name, startTime } of entries.getEntries())
-        if (MANIFEST.test(name)) this.note(name.replace(/[?#].*/, ""), startTime);
+        if (MANIFEST.test(name)) this.search.loaded(name.replace(/[?#].*/, ""), startTime);
     });
     observer.observe({ type: "resource", buffered: true });
     removed.addEventListener("abort", () => {
@@ -38,37 +25,21 @@ export class ChannelFinder {
     });
   }
 
-  private note(address: string, at: number): void {
-    if (at - (this.loaded.get(address) ?? -Infinity) > RELOADED_MS)
-      this.fresh = [...this.fresh.slice(-MAX_KNOWN).filter((one) => one !== address), address];
-    if (this.loaded.size > MAX_KNOWN) this.loaded.clear();
-    this.loaded.set(address, at);
-  }
-
   /** Called regularly while a stream plays, with the time since when it does. */
   look(stream: number, hasSession: boolean): void {
-    const now = performance.now();
-    if (stream !== this.stream) {
-      // Renditions to which the previous stream had changed are tried last.
-      const age = (address: string): number =>
-        Number(stream - (this.loaded.get(address) ?? 0) > RELOADED_MS);
-      const fresh = this.fresh.splice(0);
-      if (this.stream >= 0) fresh.sort((one, other) => age(one) - age(other));
-      if (fresh.length > 0) this.own = fresh.slice(0, TRIED);
-      [this.stream, this.problem] = [stream, "no node has named the channel yet"];
-    } else if (hasSession || now < this.askedAt + AGAIN_MS) return;
-    this.askedAt = now;
-    void this.ask(stream);
+    if (stream !== this.search.stream) this.problem = "no node has named the channel yet";
+    const sources = this.search.poll(stream, hasSession, performance.now());
+    if (sources) void this.ask(stream, sources);
   }
 
-  private async ask(stream: number): Promise<void> {
+  private async ask(stream: number, sources: readonly string[]): Promise<void> {
     const endpoint = this.endpoints[this.turn++ % this.endpoints.length] ?? "";
     let problem: string | undefined;
-    for (const source of this.own) {
+    for (const source of sources) {
       const answer = await lookUp(endpoint, { source }).catch((error: unknown) => {
         problem ??= `\`channel\` is missing, and for ${source}: ${problemOf(endpoint, error, false)}`;
       });
-      if (stream !== this.stream) return;
+      if (stream !== this.search.stream) return;
       if (!answer?.channel) continue;
       this.problem = undefined;
       this.found(answer.channel);

@@ -207,7 +207,7 @@ export class AnyPlayer extends EventTarget {
     const mayAsk = this.consent !== "off" || (!this.finder && this.meter !== undefined);
     if (!recording || !mayAsk || this.mistake) return;
     if (!(await this.recordings.confirms(recording))) return;
-    this.screen.confirmed = recording;
+    this.screen.choice.confirmed = recording;
     this.look();
   }
 

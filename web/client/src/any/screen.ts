@@ -1,9 +1,8 @@
 /** Finds the element on which the page plays a live stream, or a recording of the channel. */
+import { ElementChoice } from "../membership/element_choice.js";
 import { REACH_MS } from "../players/time_shift.js";
 import { searchDetached } from "./detached.js";
 
-/** Players give live streams a duration beyond this one in seconds, or one that grows. */
-const ENDLESS = 1e7;
 /** How often to search for another element while one is known, in ms. */
 const SEARCH_MS = 3_000;
 export const MANIFEST = /\.(m3u8|mpd)($|[?#])/i;
@@ -32,10 +31,7 @@ export class Screen {
   private readonly detached = new Set<HTMLMediaElement>();
   private endSearch: (() => void) | undefined;
   private source = "";
-  /** The source that is known to be a recording of the channel. */
-  confirmed: string | undefined;
-  /** The first duration that each stream was seen with. */
-  private readonly durations = new WeakMap<HTMLMediaElement, [source: string, duration: number]>();
+  readonly choice = new ElementChoice();
   /** Since when the stream plays. */
   since = 0;
   private searchedAt = 0;
@@ -56,7 +52,7 @@ export class Screen {
     this.endSearch = isMissing ? (this.endSearch ?? searchDetached(this.detached)) : undefined;
   }
 
-  /** Selects the widest live stream, or else the channel's recording. If none plays, one that is paused stays. */
+  /** Selects the element anew. If none plays, one that is paused stays. */
   private search(now: number): void {
     this.searchedAt = now;
     const playing = [this.element, (document as Partial<Document>).pictureInPictureElement]
@@ -69,24 +65,12 @@ export class Screen {
         /^blob:/.test(currentSrc || src) || (srcObject && !(srcObject instanceof MediaStream)),
     );
     [this.candidate] = byScript;
-    const live = byScript
-      .filter((one) => this.isLive(one))
-      .sort((one, other) => other.clientWidth - one.clientWidth);
-    // The page may have loaded the channel's playlist for the live stream, and not for the film beside it.
-    const recording = byScript.find(({ currentSrc }) => currentSrc === this.confirmed);
-    const element = live[0] ?? recording ?? this.element;
+    const element = this.choice.choose(byScript) ?? this.element;
     this.playsOnlyRecordings =
       !element &&
       byScript.some(({ played }) => played.length > 0 && played.end(0) - played.start(0) > 12);
     if (element !== this.element) this.since = now;
     [this.element, this.source] = [element, element?.currentSrc ?? ""];
-  }
-
-  private isLive(element: HTMLMediaElement): boolean {
-    const { currentSrc, duration } = element;
-    if (this.durations.get(element)?.[0] !== currentSrc)
-      this.durations.set(element, [currentSrc, duration]);
-    return duration > ENDLESS || duration > (this.durations.get(element)?.[1] ?? 0) + 0.5;
   }
 
   /** The element on which a live stream plays. */

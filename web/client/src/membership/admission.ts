@@ -4,12 +4,14 @@
  *
  * A viewer that gets no answer plays, and shares if it may.
  */
-import { ANSWER_TIMEOUT, SETTLED_INTERVAL } from "../constants/proxy/membership/admission.js";
+import {
+  ANSWER_TIMEOUT,
+  FIRST_INTERVAL,
+  SETTLED_INTERVAL,
+} from "../constants/proxy/membership/admission.js";
 import type { Consent } from "../options.js";
 import type { CheckIn, Verdict } from "../players/lookup.js";
 
-/** How often a viewer that has never called looks whether it may. */
-const FIRST_INTERVAL = 1_000;
 /** How long a viewer that found the origin full counts as a newcomer. */
 const NEWCOMER = 20_000;
 
@@ -30,8 +32,6 @@ export interface Visitor extends Watcher {
   /** The upload that its session would begin with. */
   readonly uploadBps: number;
   readonly mobile: boolean;
-  /** Whether it is on Wi-Fi or a cable, and has enough power. */
-  readonly canSpare: boolean;
   readonly hasSession: boolean;
   /** Whether it receives nothing, even with a session. */
   readonly isPaused: boolean;
@@ -123,7 +123,7 @@ function outsideOf({ hasSession, obstacle, consent }: Visitor): string {
   return obstacle ?? (consent === "off" ? "no_consent" : "no_session");
 }
 
-/** The node prefers viewers that offer more, and counts on their upload. */
-function offeredBps({ consent, mobile, canSpare, uploadBps }: Visitor): number {
-  return consent === "share" && (!mobile || canSpare) ? uploadBps : 0;
+/** The node prefers viewers that offer more, and counts on their upload. Most policies let no phone serve. */
+function offeredBps({ consent, mobile, uploadBps }: Visitor): number {
+  return consent === "share" && !mobile ? uploadBps : 0;
 }

@@ -1,6 +1,6 @@
 //! The signer's feed, as a node passes it to a page.
 
-use espalier_media::{ObjectKey, ObjectKind, Place, TrackIndex};
+use espalier_media::{Place, TrackIndex};
 use espalier_peer_core::{FeedEvent, PeerId};
 use espalier_proto::v1::{self, feed_message::Kind};
 use espalier_proto::wire::v1 as wire;
@@ -35,7 +35,7 @@ impl Network {
             FeedEvent::Opened => return self.answer_call(peer, stream, grpc_web::head()),
             FeedEvent::Lost => return self.answer_call(peer, stream, grpc_web::end()),
             FeedEvent::Announce { object, uri, byte_range } => Kind::Announce(v1::Announce {
-                object: Some(key_to_wire(object)),
+                object: Some(object.into()),
                 uri,
                 byte_range: byte_range
                     .map(|range| wire::ByteRange { offset: range.offset, length: range.length }),
@@ -43,18 +43,9 @@ impl Network {
             FeedEvent::Statement(encoded) => Kind::Statement(
                 wire::Signed::decode(encoded).expect("invariant: it was signed here"),
             ),
-            FeedEvent::Located(object) => Kind::Located(key_to_wire(object)),
+            FeedEvent::Located(object) => Kind::Located(object.into()),
             FeedEvent::CaughtUp => Kind::CaughtUp(v1::CaughtUp {}),
         };
         self.answer_call(peer, stream, grpc_web::message(&v1::FeedMessage { kind: Some(kind) }));
     }
-}
-
-fn key_to_wire(ObjectKey { track, epoch, sequence, kind, part }: ObjectKey) -> wire::ObjectKey {
-    let kind = match kind {
-        ObjectKind::Init => wire::ObjectKind::Init,
-        ObjectKind::Part => wire::ObjectKind::Part,
-        ObjectKind::Segment => wire::ObjectKind::Segment,
-    };
-    wire::ObjectKey { track: track.0, epoch, kind: kind.into(), sequence, part }
 }
