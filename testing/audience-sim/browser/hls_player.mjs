@@ -1,6 +1,9 @@
 // A stand-in for hls.js. The simulator's player decides what to load, and this shows the adapter the
 // events, levels and loader calls that hls.js would.
 
+/** hls.js's default for fragments. */
+const loadPolicy = { maxTimeToFirstByteMs: 10_000, maxLoadTimeMs: 120_000 };
+
 /** hls.js's own loader. */
 class Loader {
   stats = { loaded: 0, total: 0, aborted: false, loading: { start: 0, first: 0, end: 0 } };
@@ -111,6 +114,7 @@ export class HlsPlayer {
     };
     const part = isPart ? { start, duration } : null;
     const loader = new (this.config.fLoader ?? this.config.loader)(this.config);
+    frag.stats = loader.stats;
     const end = (output, bytes) => {
       if (this.#loading?.request !== request) return;
       this.#loading = undefined;
@@ -125,8 +129,8 @@ export class HlsPlayer {
     const onError = ({ code }) => end({ status: code });
     const onAbort = () => end({ status: null });
     this.#loading = { request, loader, onAbort };
+    loader.load({ url, frag, part }, { loadPolicy }, { onSuccess, onError, onAbort });
     this.#trigger("FRAG_LOADING", { frag, part });
-    loader.load({ url, frag, part }, {}, { onSuccess, onError, onAbort });
   }
 
   abandon() {

@@ -6,7 +6,7 @@ import { Page } from "./page.mjs";
 import { receive, send } from "./pipe.mjs";
 import { switchGlobals } from "./window.mjs";
 
-const bundle = new Bundle(process.argv[2]);
+const bundle = new Bundle(process.env.ESPALIER_BUNDLE ?? process.argv[2]);
 const pages = new Map();
 /** The page whose task is running. */
 let current;

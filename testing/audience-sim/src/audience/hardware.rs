@@ -22,6 +22,8 @@ pub(super) struct Machine {
     pub(super) cores: u32,
     /// The share of a core that a browser needs to decode and show the video.
     pub(super) playing: f64,
+    /// The video's frames per second.
+    pub(super) frame_rate: u32,
     /// The cores that the encoder, the CDN, the node and the harness take.
     pub(super) others: f64,
 }
@@ -31,6 +33,11 @@ impl Machine {
         let processor = network.add_processor(Hardware { cores: self.cores, speed: scene.speed });
         network.processor(processor).delays_lines = scene.has(Ingredient::Jitter);
         processor
+    }
+
+    /// Chromium stops the picture two frames before the end of its buffer.
+    pub(super) fn undecoded(&self) -> Duration {
+        Duration::from_secs(2) / self.frame_rate
     }
 
     /// Gives the CPU the other programs' work of one [`FRAME`].

@@ -28,6 +28,8 @@ pub(super) struct Screen {
     /// The duration of a segment or part.
     interval: Duration,
     behind: u64,
+    /// The picture stops with so much left in the buffer, because the decoder needs its next frames.
+    pub(super) undecoded: Duration,
     /// The rendition. Each level halves the bitrate.
     pub(super) level: u32,
     /// Whether it is kept at the lowest one.
@@ -124,13 +126,14 @@ impl Screen {
         self.next = self.loading.take().map(|number| number + 1);
         self.first_picture.get_or_insert(now);
         self.count_stall(now);
-        self.dry_at = Some(self.dry_at.unwrap_or(now).max(now) + self.interval);
+        self.dry_at =
+            Some(self.dry_at.map_or(now, |at| at.max(now + self.undecoded)) + self.interval);
     }
 
     /// Counts a stall that ends now.
     pub(super) fn count_stall(&mut self, now: Duration) {
-        let dry_at = self.dry_at.filter(|at| now > *at + UNNOTICED);
-        self.stalls.extend(dry_at.map(|at| (at, now - at)));
+        let stop = self.dry_at.map(|at| at - self.undecoded).filter(|at| now > *at + UNNOTICED);
+        self.stalls.extend(stop.map(|at| (at, now - at)));
     }
 }
 

@@ -81,7 +81,8 @@ impl Viewer {
         let visit = network.ways.visits[&id];
         let now = network.now;
         let behind = scene.behind.iter().cycle().nth(usize::try_from(id.0).unwrap_or(0));
-        let screen = Screen::new(network.origin.interval(), *behind.unwrap_or(&3));
+        let mut screen = Screen::new(network.origin.interval(), *behind.unwrap_or(&3));
+        screen.undecoded = scene.machine.map_or(Duration::ZERO, |machine| machine.undecoded());
         network.lines().attach(id, line);
         let consent = visit.consent(scene, rng.stream("answer", 0));
         let has_espalier = delivery == Delivery::Espalier;

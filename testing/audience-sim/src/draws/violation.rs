@@ -84,13 +84,9 @@ impl Draw {
         match symptom {
             Symptom::WrongAnswer => None,
             Symptom::ForeignAd { user } => self.visit_of(*user).page.map(|_| "page-foreign-ad"),
-            Symptom::Stall { longer } => self.outage.as_ref().and_then(|outage| {
-                let is_hung_recording = outage.hangs && self.is_recording;
-                first_of([
-                    ("failing-cdn", longer.as_secs() < 4),
-                    ("hung-recording", is_hung_recording && longer.as_secs() < 10),
-                ])
-            }),
+            Symptom::Stall { longer } => {
+                (self.outage.is_some() && longer.as_secs() < 4).then_some("failing-cdn")
+            }
             Symptom::Cost { percent } => self.kind_of_cost(*percent),
             Symptom::StaleMark => self.regional.is_some().then_some("stale-watermark"),
             Symptom::Unshared(unshared) => self.kind_of_unshared(unshared),

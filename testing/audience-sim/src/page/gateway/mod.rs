@@ -39,6 +39,8 @@ struct Visitor {
     attachments: u64,
     session: Option<Session>,
     last_report: PeerReport,
+    /// Whether the planner has yet to get that report.
+    has_new_report: bool,
 }
 
 impl Gateway {

@@ -1,8 +1,9 @@
 //! A page's session: its messages become events of the planner, and the planner's answers become messages.
 
 use std::fmt::Debug;
+use std::time::Duration;
 
-use espalier_orchestrator_core::{Assignment, CellEvent, SessionOpened, TrackName};
+use espalier_orchestrator_core::{Assignment, CellEvent, PeerReport, SessionOpened, TrackName};
 use espalier_peer_core::PeerId;
 use espalier_proto::convert::{self, Faults};
 use espalier_proto::v1::{self, node_message, peer_message};
@@ -109,11 +110,7 @@ impl Network {
                 let generation = convert::generation(acknowledge.generation.unwrap_or_default());
                 CellEvent::Acknowledged { peer, generation }
             }
-            Kind::Report(report) => {
-                let report = convert::report(&report);
-                self.gateway.visitor(peer).last_report = report;
-                CellEvent::Report { peer, report }
-            }
+            Kind::Report(report) => return self.take_report(peer, convert::report(&report)),
             Kind::WantTracks(wanted) => {
                 let mut tracks = valid(convert::want_tracks(&wanted));
                 tracks.retain(|name| name.as_str() != TrackName::IN_PARTS);
@@ -140,6 +137,22 @@ impl Network {
             }
         };
         self.at_node.push(event);
+    }
+
+    /// A gateway passes on the newest reports once a second.
+    fn take_report(&mut self, peer: PeerId, report: PeerReport) {
+        let visitor = self.gateway.visitor(peer);
+        visitor.last_report = report;
+        if std::mem::replace(&mut visitor.has_new_report, true) {
+            return;
+        }
+        let pass_on = Action::new(move |network| {
+            let visitor = network.gateway.visitor(peer);
+            visitor.has_new_report = false;
+            let report = visitor.session.map(|_| visitor.last_report);
+            network.at_node.extend(report.map(|report| CellEvent::Report { peer, report }));
+        });
+        self.at(Duration::from_secs(self.now.as_secs() + 1), pass_on);
     }
 
     /// Passes a signal that has reached the node to the peer that it names.
