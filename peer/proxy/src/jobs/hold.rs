@@ -79,7 +79,8 @@ fn awaits_track(state: &State, wanted: &Wanted) -> bool {
 
 /// Takes the relay engine to a request behind live. Returns whether it describes that segment in time.
 fn seek(state: &mut State, wanted: &Wanted, told: &mut Option<Place>) -> Poll<bool> {
-    if state.downlink.is_narrow {
+    // The relay engine stays with the main player, so a preview would wait in vain.
+    if state.downlink.is_narrow || state.player.demand.is_preview(&wanted.position, state.now) {
         return Poll::Ready(false);
     }
     if told.is_none() {
@@ -98,8 +99,7 @@ fn seek(state: &mut State, wanted: &Wanted, told: &mut Option<Place>) -> Poll<bo
 fn place(state: &State, wanted: &Wanted) -> Option<Place> {
     // Another player may watch live through this proxy.
     let is_free = state.player.demand.wanted(state.now)?.is_empty() && !state.cannot_share();
-    let is_preview = state.player.demand.is_preview(&wanted.position, state.now);
-    state.store.as_ref().filter(|_| is_free && !is_preview)?;
+    state.store.as_ref().filter(|_| is_free)?;
     let track = state.playlists.catalogue.track(&wanted.playlist)?;
     Some(Place::of_url(track.index, &wanted.request.url, wanted.request.range))
 }

@@ -8,12 +8,10 @@ use espalier_testing_audience_sim::draws::{
 };
 
 /// The draws that still violate a property. `docs/internals/simulators.md` describes their kinds.
-const KNOWN_FAULTS: [(u64, Property); 6] = [
+const KNOWN_FAULTS: [(u64, Property); 4] = [
     (15, Property::SharingComesBack),
     (42, Property::SharingComesBack),
     (65, Property::SharingComesBack),
-    (151, Property::NoLater),
-    (157, Property::NoLater),
     (189, Property::NoLater),
 ];
 
