@@ -31,6 +31,10 @@ pub(crate) struct Witness {
 }
 
 impl Forest {
+    pub(super) fn is_unmarked(&self) -> bool {
+        self.policy.is_unmarked || self.unmarked_score >= PROVEN
+    }
+
     pub(super) fn weigh_marks(&mut self, peer: PeerRef, report: &PeerReport) {
         let is_guest = self[peer].guest_of.is_some();
         let witness = &mut self[peer].mesh.witness;
@@ -46,7 +50,7 @@ impl Forest {
         self.unmarked_score = (self.unmarked_score + change).clamp(SCORES.0, SCORES.1);
         // Those who have nothing to prove are not told of each change.
         let may_care = is_first || report.cannot_sample || (1..PER_VIEWER).contains(&equal);
-        let is_unmarked = self.policy.is_unmarked || self.unmarked_score >= PROVEN;
+        let is_unmarked = self.is_unmarked();
         if may_care && self[peer].mesh.witness.is_told != is_unmarked {
             self[peer].mesh.witness.is_told = is_unmarked;
             self.mesh_changed(peer);

@@ -44,6 +44,8 @@ impl Forest {
             mesh: super::mesh::Member::default(),
         })));
         self.by_id.insert(id, peer);
+        // Its first report would come too late for its first segments.
+        self[peer].mesh.witness.is_told = self.is_unmarked();
         self.set_in_lan(peer, true);
         // The first two in a LAN may be in an office now.
         for other in self.lan_peers(peer).take(2).collect::<Vec<_>>() {

@@ -15,8 +15,12 @@ use super::records::{NodeRef, PeerRef};
 use super::upload::MIN_START_BPS;
 use super::{Forest, count};
 
-/// A viewer gets so many suppliers, and one more while the origin is full.
-const SUPPLIERS: u32 = 4;
+/// A viewer gets so many suppliers. Each link costs both sides CPU time.
+const SUPPLIERS: u32 = 2;
+/// It gets so many if it cannot fall back on the CDN, or has no parents because it is behind live.
+const MOST_SUPPLIERS: u32 = 5;
+/// A guest can claim anything, so its claim counts for so many copies until it has served somebody.
+const UNPROVEN_COPIES: u32 = 4;
 const MAX_TAKERS: u32 = 16;
 /// A peer with a disk serves viewers who have nobody else.
 const MAX_TAKERS_OF_DISK: u32 = 64;
@@ -77,8 +81,7 @@ impl Forest {
 
     pub(super) fn note_mesh_report(&mut self, peer: PeerRef, report: &PeerReport) {
         self.has_mesh |= report.pulls;
-        // A guest can claim anything, so its claim counts for little until it has served somebody.
-        let copies = if self.is_unproven(self[peer].id) { SUPPLIERS } else { MAX_TAKERS };
+        let copies = if self.is_unproven(self[peer].id) { UNPROVEN_COPIES } else { MAX_TAKERS };
         let most = self.played_bps(peer).max(MIN_START_BPS) * u64::from(copies);
         self[peer].mesh.spare_bps = report.upload_bps.min(most);
         self[peer].mesh.interval = self.now - self[peer].mesh.reported_at.max(self[peer].joined_at);
@@ -115,8 +118,8 @@ impl Forest {
             }
         }
         let Member { access, is_shifted, .. } = self[peer].mesh;
-        // A viewer behind live has no parents.
-        let wanted = SUPPLIERS + u32::from(access != CdnAccess::Open || is_shifted);
+        let depends_on_them = access != CdnAccess::Open || is_shifted;
+        let wanted = if depends_on_them { MOST_SUPPLIERS } else { SUPPLIERS };
         for _ in count(self[peer].mesh.suppliers.len())..wanted {
             let Some(supplier) = self.find_supplier(peer) else { return };
             self.meet(supplier, peer);

@@ -7,8 +7,8 @@
 //!   such reports, because the root of a stripe must request each of their small chunks by itself.
 //! - **Depth.** A viewer whose uplink carries only one copy of the stream can serve a single other
 //!   one, so such viewers form a chain. With stripes, each of them sends a part of the stream to
-//!   several others. The median uplink decides, in copies of what the viewer itself receives: see
-//!   [`suitable`].
+//!   several others. The median of the [uplinks that are needed](needed) decides, in copies of what
+//!   the viewer itself receives: see [`suitable`].
 //! - **Rest.** What is left of an uplink below the cost of a stripe is lost. If the uplinks together
 //!   cannot carry a track to all of its viewers, [`MAX_STRIPES`] lose the least.
 //!
@@ -22,6 +22,7 @@
 //! Another number changes all trees of the cell. So uplinks near a limit do not change it back (see
 //! [`better`]), and the more peers a cell has, the longer a change waits.
 
+use core::cmp::Reverse;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -121,6 +122,19 @@ fn better(current: u8, uplink: u64) -> u8 {
     } else {
         suitable_now
     }
+}
+
+/// The strongest of these uplinks that together carry the stream to so many viewers, with a quarter to spare.
+/// The others need not serve anybody, so they are no reason for stripes.
+fn needed(mut uplinks: Vec<u64>, viewers: u32) -> Vec<u64> {
+    uplinks.sort_unstable_by_key(|uplink| Reverse(*uplink));
+    let mut missing = u64::from(viewers) * 125;
+    uplinks.retain(|uplink| {
+        let is_needed = missing > 0;
+        missing = missing.saturating_sub(*uplink);
+        is_needed
+    });
+    uplinks
 }
 
 /// The number of stripes for the median of these uplinks. It changes only for more than half of
@@ -237,7 +251,8 @@ impl Forest {
             segments.map(|it| self.policy.edge_cost(it.track.rate_bps)).max().unwrap_or(0);
         let carried = u8::try_from(dearest.div_ceil(MAX_STRIPE)).unwrap_or(u8::MAX);
         let would_be_deep = tree.size() / self.policy.target_roots().max(1) > SHORT_CHAIN;
-        let shallow = if would_be_deep { better_for(current, self.uplinks(tree)) } else { current };
+        let uplinks = || needed(self.uplinks(tree), tree.size());
+        let shallow = if would_be_deep { better_for(current, uplinks()) } else { current };
         Some(shallow.max(carried.clamp(1, MAX_STRIPES)))
     }
 
@@ -280,7 +295,15 @@ impl Forest {
 
 #[cfg(test)]
 mod tests {
-    use super::{better, better_for};
+    use super::{better, better_for, needed};
+
+    #[test]
+    fn weak_uplinks_ask_for_stripes_only_if_the_strong_ones_are_not_enough() {
+        let mixed = vec![450, 30, 110, 1_100, 60, 220, 30, 170];
+        assert_eq!(better_for(1, needed(mixed.clone(), 8)), 1);
+        assert_eq!(better_for(1, needed(mixed, 20)), 2);
+        assert_eq!(better_for(1, needed(vec![110; 8], 8)), 4);
+    }
 
     #[test]
     fn the_number_changes_only_for_more_than_half_of_the_uplinks() {

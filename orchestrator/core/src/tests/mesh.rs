@@ -50,7 +50,7 @@ fn suppliers_share_know_their_takers_and_are_replaced() {
     world.event(CellEvent::Report { peer: peer(13), report });
     self::report(&mut world, 1, |id, _, it| it.pulls = id != 1);
     let Mesh { suppliers, takers, serves_all, .. } = mesh(&world, 13);
-    assert!(suppliers.len() == 4 && !suppliers.contains(&gone), "{suppliers:?}");
+    assert!(suppliers.len() == 2 && !suppliers.contains(&gone), "{suppliers:?}");
     assert!(suppliers.iter().all(|it| mesh(&world, it.0).takers.contains(&peer(13))));
     assert!(takers.is_empty() && !serves_all, "a consumer uploads nothing");
     let Mesh { suppliers, takers, .. } = mesh(&world, 1);
@@ -235,9 +235,7 @@ fn several_viewers_with_tokens_prove_for_all_that_a_stream_is_unmarked() {
 fn a_policy_can_declare_that_a_stream_is_unmarked() {
     let mut world = World::new(PolicyDraft { unmarked: Some(true), ..PolicyDraft::default() });
     world.join(1, Contributor, 20 * MBIT);
-    let report = PeerReport { pulls: true, ..PeerReport::default() };
-    world.event(CellEvent::Report { peer: peer(1), report });
-    assert!(mesh(&world, 1).is_unmarked);
+    assert!(mesh(&world, 1).is_unmarked, "a newcomer learns it before its first report");
 }
 
 #[test]
