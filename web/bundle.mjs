@@ -68,15 +68,18 @@ const apart = {
 /** Options for terser. Comparisons compress better with their constants where the source has them. */
 export const SMALLEST = {
   ecma: 2016,
-  safari10: true,
-  compress: { passes: 2, lhs_constants: false },
+  compress: { passes: 2, lhs_constants: false, keep_fargs: false },
 };
 
-/** Removes the methods for types that `Scalar` in `client/src/media/protobuf.ts` does not allow. */
-export const onlyOurScalars = patch(/binary-encoding\.js$/, [
-  /^ {4}(float|double|s?fixed\d+|sint\d+)\([^]*?^ {4}\}/gm,
-  "",
-]);
+/**
+ * Removes the methods for types that `Scalar` in `client/src/media/protobuf.ts` does not allow, and the messages of
+ * two errors that cannot happen here.
+ */
+export const onlyOurScalars = patch(
+  /(binary|text)-encoding\.js$/,
+  [/^ {4}(float|double|s?fixed\d+|sint\d+)\([^]*?^ {4}\}/gm, ""],
+  [/"(encoding API missing|invalid state)[^"]*"/g, ""],
+);
 
 export const withoutNobleMessages = patch(/@noble.*\.js$/, WITHOUT_MESSAGES);
 

@@ -9,9 +9,19 @@ const EXPORTED = ["EspalierPlayer"];
 export const OF_SCRIPT = ["AnyPlayer", "AskedViewer", "Viewer", "Volunteer"];
 /** The browser scenes read these internal members. */
 const OF_SCENES = ["hasSession"];
-/** The files whose types reach neither a page nor a worker nor a node: those of the engines. */
-const INTERNAL_TYPES =
-  "(engine.(?!types)(scheduler.)?|membership.|control.|players.(?!figures|lookup|meter|urls))\\w+\\.ts$";
+/** Members that only `@bufbuild/protobuf` and `@noble/hashes` themselves use. */
+const OF_LIBRARIES =
+  `assertBounds blockLen checkUtf8 decodeUtf8 digestInto encodeUtf8 encodeUtf8Into ensureCapacity
+  outputLen padOffset roundClean stackPos uParse varint64 varint64Hi varint64Lo viewCache writeVarint64`.split(
+    /\s+/,
+  );
+/** The files whose types reach neither a page nor a worker nor a node: those of the engines and their shells. */
+const INTERNAL_TYPES = `(${[
+  "(engine|membership|control)/.*",
+  "shell/(?!device).*",
+  "players/(?!figures|lookup|meter).*",
+  "loaders|restarts|cut_parts",
+].join("|")})\\.ts$`;
 
 async function textsIn(folder, pattern) {
   const root = resolve(import.meta.dirname, folder);
@@ -28,7 +38,10 @@ export async function internalMembers(alsoExported = []) {
     ...(await textsIn(dirname(ts.getDefaultLibFilePath({})), /^lib\.(dom|es).*\.d\.ts$/)),
     ...(await textsIn("node_modules/hls.js/dist", /^hls\.d\.ts$/)),
   ];
-  const [members, kept] = [new Set(), new Set(foreign.join().match(/\w+(?=\??[:(<])/g))];
+  const [members, kept] = [
+    new Set(OF_LIBRARIES),
+    new Set(foreign.join().match(/\w+(?=\??[:(<])/g)),
+  ];
   for (const name of OF_SCENES) kept.add(name);
   let hasInternalTypes = false;
   const visit = (node) => {

@@ -1,9 +1,7 @@
 //! Converts the events of a feed to and from `espalier.v1.FeedMessage`.
 
 use bytes::Bytes;
-use espalier_media::{
-    ByteRange, SignedStatement, StatementError, TrustedKeys,
-};
+use espalier_media::{ByteRange, SignedStatement, StatementError, TrustedKeys};
 use espalier_proto::v1::{self, feed_message::Kind};
 use espalier_proto::wire::v1 as wire;
 

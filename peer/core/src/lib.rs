@@ -32,6 +32,7 @@ mod engine;
 mod event;
 pub mod frame;
 mod ids;
+mod lag;
 mod link;
 mod liveness;
 mod log;

@@ -137,12 +137,14 @@ impl Link {
 
     /// Records how many bytes are still in flight. Returns whether to add connections now, because the
     /// link keeps carrying less than the pacer sends. An outage does not count.
-    pub(crate) fn on_buffered(&mut self, bytes: u64, now: Duration) -> bool {
+    pub(crate) fn on_buffered(&mut self, bytes: u64, may_help: bool, now: Duration) -> bool {
         let was_behind = core::mem::replace(&mut self.in_flight, bytes) > BEHIND;
         let (time, passed) = (self.behind.0, now.saturating_sub(self.behind.1).min(PING_AFTER));
         self.behind =
             (if was_behind { time + passed } else { time.saturating_sub(passed / 4) }, now);
-        self.behind.0 > SLOW_AFTER && !core::mem::replace(&mut self.has_added_connections, true)
+        may_help
+            && self.behind.0 > SLOW_AFTER
+            && !core::mem::replace(&mut self.has_added_connections, true)
     }
 
     /// Returns whether the remote peer is subscribed to this stripe of a track with this number of

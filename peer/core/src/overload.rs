@@ -1,8 +1,7 @@
 //! Notices that relaying is too much for a viewer's processor or uplink. The viewer then gives up its
 //! children. If its buffer still runs low, it closes all links and reads from the CDN.
 //!
-//! The processor counts as too busy if the engine's timers are late for more than a third of the time.
-//! A single pause, however long, is not enough.
+//! The processor counts as too busy by its [`Lag`].
 //!
 //! The line counts as full if all neighbours answer late for a second, which is longer than most dips of
 //! Wi-Fi. A narrow uplink can be full although the viewer serves nobody, because links need it for
@@ -10,14 +9,14 @@
 
 use core::time::Duration;
 
-use crate::liveness::{PING_AFTER, PING_AGAIN_AFTER, SILENT_AFTER};
+use crate::lag::Lag;
+use crate::liveness::{PING_AGAIN_AFTER, SILENT_AFTER};
 use crate::timing::{REPLANNING, SEPARATION};
 
 /// How much of its part in the tree a viewer has given up.
 #[derive(Debug, Default)]
 pub(crate) struct Overload {
-    /// The sum of the timers' delays, less a third of the time that has passed.
-    delays: Duration,
+    pub(crate) lag: Lag,
     /// When the first and the last of the late answers in a row arrived.
     late_answers: Option<(Duration, Duration)>,
     childless_until: Duration,
@@ -25,12 +24,10 @@ pub(crate) struct Overload {
 }
 
 impl Overload {
-    /// Records a tick that is so `late`, after so much time has `passed` since the last one.
-    pub(crate) fn on_tick(&mut self, late: Duration, passed: Duration, now: Duration) {
-        let counted = late.min(PING_AFTER);
-        let allowed = (passed.saturating_sub(late) + counted) / 3;
-        self.delays = (self.delays + counted).saturating_sub(allowed).min(SILENT_AFTER * 2);
-        if self.is_busy() {
+    /// Records that a timer is so `late`.
+    pub(crate) fn on_timer(&mut self, late: Duration, now: Duration) {
+        self.lag.on_timer(late, now);
+        if self.lag.is_busy() {
             self.childless_until = self.childless_until.max(now + SEPARATION);
         }
     }
@@ -45,17 +42,13 @@ impl Overload {
     /// Records that the player is about to stall.
     pub(crate) fn on_low_buffer(&mut self, uplink_is_exhausted: bool, now: Duration) {
         let is_full = self.late_answers.is_some_and(|(first, last)| last >= first + SILENT_AFTER);
-        if self.is_busy() || uplink_is_exhausted || is_full {
+        if self.lag.is_busy() || uplink_is_exhausted || is_full {
             self.late_answers = None;
             // A line may carry the links once the children are gone.
             let is_lasting = !self.takes_children(now);
             self.alone_until = now + if is_lasting { SEPARATION } else { REPLANNING };
             self.childless_until = now + SEPARATION * 2;
         }
-    }
-
-    pub(crate) fn is_busy(&self) -> bool {
-        self.delays > SILENT_AFTER
     }
 
     pub(crate) fn takes_children(&self, now: Duration) -> bool {
@@ -75,16 +68,8 @@ mod tests {
 
     fn after(ticks: u32, late_ms: u32, passed_ms: u32) -> (Overload, Duration) {
         let (mut overload, passed) = (Overload::default(), MS * passed_ms);
-        (1..=ticks).for_each(|n| overload.on_tick(MS * late_ms, passed, passed * n));
+        (1..=ticks).for_each(|n| overload.on_timer(MS * late_ms, passed * n));
         (overload, passed * ticks)
-    }
-
-    #[test]
-    fn long_tasks_of_a_page_and_one_suspension_are_no_overload() {
-        for (mut overload, now) in [after(100, 150, 750), after(1, 60_000, 60_100)] {
-            overload.on_low_buffer(false, now);
-            assert!(overload.takes_children(now) && overload.keeps_links(now));
-        }
     }
 
     #[test]
@@ -118,7 +103,7 @@ mod tests {
 
     #[test]
     fn a_busy_viewer_gives_up_its_children_first_and_gets_them_back_last() {
-        let (mut overload, now) = after(5, 500, 750);
+        let (mut overload, now) = after(12, 500, 750);
         assert!(!overload.takes_children(now) && overload.keeps_links(now));
         overload.on_low_buffer(false, now);
         assert!(!overload.keeps_links(now));

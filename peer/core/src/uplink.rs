@@ -34,6 +34,9 @@
 //! a single punctual answer ends a fall. All roots of a stream read from the CDN at the same time,
 //! though. So an answer says whether the neighbour does, and then does not count if it is late.
 //!
+//! A busy device sends its pings late, and a busy neighbour reads them late. So twice the peer's own
+//! [lag](crate::lag) is taken out of each wait, and a neighbour that lags says so as one that reads does.
+//!
 //! What the peer receives takes a part of the uplink too, for acknowledgements. A segment that the
 //! CDN sends at 50 Mbit/s takes 2 Mbit/s. The pacer counts this, because pings would show it too late.
 //!
@@ -94,7 +97,7 @@ const REPORTED_OVER: Duration = Duration::from_secs(5);
 /// What the uplink has carried counts for at least this long, which is more than a segment.
 const CARRIED_OVER: Duration = Duration::from_secs(3);
 /// How long a message occupies the uplink at most. Other traffic of the household waits as long.
-const LONGEST_MESSAGE: Duration = Duration::from_millis(20);
+const LONGEST_MESSAGE: Duration = Duration::from_millis(30);
 /// The largest number of messages for a chunk.
 const MOST_FRAGMENTS: u64 = 8;
 /// The size of the pacer's burst, as time on the uplink. Timers are accurate to about a millisecond.
@@ -153,7 +156,9 @@ pub(crate) struct Uplink {
     /// How long data waited at the last pings, the newest first.
     waits: [Duration; PROBES],
     noise: Noise,
-    /// How long this peer has lately waited for a processor.
+    /// How late the engine's timers usually are.
+    pub(crate) lag: Duration,
+    /// How long the transport has lately waited for a processor.
     scheduling: Windowed<Duration>,
     /// The last ping that was not answered.
     probe: Option<Probe>,
@@ -200,6 +205,7 @@ impl Uplink {
             restart_at: None,
             waits: [Duration::ZERO; PROBES],
             noise: Noise::default(),
+            lag: Duration::ZERO,
             scheduling: Windowed::new(SILENT_AFTER),
             probe: None,
             probes: 0,
@@ -257,7 +263,8 @@ impl Uplink {
     fn set_rate(&mut self, rate_bps: u64, now: Duration) {
         let most = if self.is_limited || self.offer_bps == 0 { self.offer_bps } else { u64::MAX };
         self.rate_bps = rate_bps.max(LOWEST).min(most);
-        let at_once = u128::from(self.rate_bps) * AT_ONCE.as_millis() / 8_000;
+        let at_once = AT_ONCE + self.lag.min(TARGET) * 2;
+        let at_once = u128::from(self.rate_bps) * at_once.as_millis() / 8_000;
         let burst = u64::try_from(at_once).unwrap_or(u64::MAX);
         if self.pacer.rate_bps() == 0 {
             self.pacer = TokenBucket::new(self.rate_bps, burst, now);
@@ -400,7 +407,7 @@ impl Uplink {
         // The numbers of probes rise, and those of the other pings fall.
         let number = if self.wants_probe(now) { self.probe(now) } else { !self.pings };
         if let Some(rtt) = rtt.filter(|_| self.has_queued || self.is_slow()) {
-            self.unanswered.add(number, now + rtt);
+            self.unanswered.add(number, now + rtt + self.lag * 2);
         }
         timed(number.into())
     }
@@ -454,12 +461,12 @@ impl Uplink {
     }
 
     /// Returns the nonce of the answer to a ping that has just arrived: the same, or with the time in
-    /// its first half if the ping asks for it. The time is odd while this peer reads from the CDN.
+    /// its first half if the ping asks for it. The time is odd while this peer reads from the CDN, or lags.
     pub(crate) fn answer(&self, nonce: u64, now: Duration) -> u64 {
         let (TIMED, number) = halves(nonce) else {
             return nonce;
         };
-        let reads = self.read_at.is_some_and(|at| now < at + READING);
+        let reads = self.read_at.is_some_and(|at| now < at + READING) || self.lag > TARGET * 2;
         u64::from(clock(now) & !1 | u32::from(reads)) << 32 | u64::from(number)
     }
 
@@ -479,7 +486,7 @@ impl Uplink {
 
     /// Records a wait for a processor. A ping can wait as long before it leaves, which is no queue.
     pub(crate) fn note_scheduling(&mut self, delay: Duration, now: Duration) {
-        self.scheduling.note(delay.min(PING_INTERVAL), now, Duration::max);
+        self.scheduling.note(delay, now, Duration::max);
     }
 
     /// Handles the answer to a ping. `shortest` has the shortest ways to the same peer.
@@ -489,10 +496,11 @@ impl Uplink {
         let Some(probe) = self.probe.take_if(|probe| probe.number == number) else {
             return;
         };
+        let own = self.scheduling.best(Duration::max).unwrap_or_default().max(self.lag * 2);
         // The shortest way of a new link may include a queue, but no path has so long a round trip.
         let waits = note_way(nonce, probe.at, shortest, now)
             .max(now.saturating_sub(probe.at + SILENT_AFTER / 2))
-            .saturating_sub(self.scheduling.best(Duration::max).unwrap_or_default());
+            .saturating_sub(own.min(PING_INTERVAL));
         // Neighbours on narrow lines read nearly all the time, and would hide this peer's own queue.
         let is_telling = waits <= TARGET + self.noise.level || self.is_cautious && waits > READING;
         if is_telling || !says_reading(nonce) {

@@ -30,3 +30,5 @@ export { isIos } from "./shell/browser.js";
 export { Device, type Profile } from "./shell/device.js";
 export { Kept } from "./shell/kept.js";
 export { webrtcProblem } from "./shell/webrtc.js";
+export { TWICE_DIVISOR } from "./constants/proxy/downlink.js";
+export { STARTING_BUFFER } from "./constants/proxy/time_shift.js";

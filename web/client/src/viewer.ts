@@ -6,6 +6,7 @@
  * {@link Espalier} are public, and they are documented there.
  */
 import { TOO_OLD, isTooOld } from "./compat/baseline.js";
+import type { Lag } from "./engine/lag.js";
 import { noCounts, type Counters } from "./engine/types.js";
 import type { Espalier } from "./espalier.js";
 import type { ObjectKey } from "./media/object.js";
@@ -14,7 +15,6 @@ import type { Descriptor } from "./media/statement.js";
 import { pauseAfterRefusal } from "./membership/retry.js";
 import { agreed, harmless, mistakeIn, type Consent, type EspalierOptions } from "./options.js";
 import { EngineShell } from "./shell/engine_shell.js";
-import type { Outcome } from "./shell/retry-limiter.js";
 import type { Wanted } from "./shell/session.js";
 import { webrtcProblem } from "./shell/webrtc.js";
 import type { Statistics } from "./statistics.js";
@@ -183,23 +183,14 @@ export class Viewer implements Espalier {
     return this.running?.memoryBytes ?? 0;
   }
 
+  /** Whether the relay engine is reading an object from the CDN. */
+  isFetching(object: ObjectKey): boolean {
+    return this.running?.isFetching(object) ?? false;
+  }
+
   /** Whether an object could not be read from the CDN, so that the player may try by itself. */
   isUnreadable(object: ObjectKey): boolean {
     return this.running?.isUnreadable(object) ?? false;
-  }
-
-  /**
-   * Returns permission to send a request to the CDN, for a player that reads from it by itself.
-   * Retries are limited for the player and the relay engine together, so that a failing server
-   * gets no more requests than from one of them. The caller must call the returned function with
-   * whether the server answered. An urgent request, such as one for a part, waits for at most a
-   * second.
-   */
-  askCdn(uri: string, signal: AbortSignal, isUrgent = false): Outcome | Promise<Outcome> {
-    const retryLimiter = this.running?.retryLimiter;
-    return (
-      retryLimiter?.now(uri) ?? retryLimiter?.permit(uri, signal, isUrgent) ?? (() => undefined)
-    );
   }
 
   /**
@@ -267,6 +258,11 @@ export class Viewer implements Espalier {
     return this.running?.isUnmarked ?? false;
   }
 
+  /** How late the page's timers are, in ms. */
+  get lag(): Pick<Lag, "usual" | "worst"> {
+    return this.running?.lag ?? { usual: 0, worst: 0 };
+  }
+
   /** Whether there is a session with a node now. */
   get hasSession(): boolean {
     return this.isAttached;
@@ -279,13 +275,6 @@ export class Viewer implements Espalier {
     for (const [name, count] of Object.entries(this.running.counters))
       totals[name as keyof Counters] += count;
     return totals;
-  }
-
-  /** Tells the node that the CDN gives this viewer bytes of its own, and leaves the tree for good. */
-  closeAsMarked(): void {
-    this.setFindings(true, false);
-    this.leave("the stream is marked per viewer");
-    this.close();
   }
 
   /** Sets why the viewer cannot share. The node hears of a change at once, because it may leave. */

@@ -46,6 +46,8 @@ export class CaseViewer {
         at < (this.held.get(key) ?? 0)
           ? this.bytesOf(this.numberOf(key)).buffer.slice(at, this.held.get(key))
           : undefined,
+      lag: { usual: 0, worst: 0 },
+      isFetching: () => false,
       isUnreadable: (key: any) => this.lost.has(key),
       statistics: () => undefined,
     } as any,

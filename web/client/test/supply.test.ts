@@ -302,3 +302,24 @@ test("the engine's margin for a long segment does not use up an adaptive player'
   const [wait, fromCdn, margin] = [3_600, 200, 3_000];
   expect(viewer.want).toHaveBeenCalledExactlyOnceWith(key, wait + fromCdn + margin);
 });
+
+test.each([
+  ["waits for its track while it has the time", true, 4_000, 1_500],
+  ["does not wait before it plays", true, 2_000, 0],
+  ["does not wait if it would take that for a slow connection", false, 4_000, 0],
+])("the player of a viewer that is joining %s", async (_, isTimeReported, buffer, after) => {
+  const { ask, supply, objects } = tree();
+  ask(urlOf(35)).cancel();
+  objects.length = 0;
+  supply.proxy.handle(["joined"], performance.now());
+  const { replies } = ask(urlOf(36), { buffer, isTimeReported });
+  if (after > 0) await pass(after - 1);
+  expect(replies).toEqual([]);
+  await pass(60);
+  expect(replies).toEqual([{ type: "cdn" }]);
+  // Without descriptors, later requests must not use the buffer up.
+  await pass(3_000);
+  const later = ask(urlOf(37), { buffer, isTimeReported });
+  await pass(0);
+  expect(later.replies).toEqual([{ type: "cdn" }]);
+});

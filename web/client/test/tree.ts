@@ -29,6 +29,8 @@ export function tree(bitrates = [500_000]) {
     readFrom: (key: any, at: number) =>
       viewer.loaded(key) > at && bytesOf(Number(key.sequence)).buffer.slice(at, held.get(key)),
     isUnreadable: () => false,
+    isFetching: () => false,
+    lag: { usual: 0, worst: 0 },
     want: vi.fn(() => true),
     wantTracks: vi.fn(),
     playerFetches: vi.fn(),

@@ -5,8 +5,8 @@
 import { throwIfAborted } from "@espalier/client/internal";
 import type { HlsConfig, LoaderContext } from "hls.js";
 
-/** Like `fetch`, for media. */
-export type Request = (uri: string, init: RequestInit) => Promise<Response>;
+/** Like `fetch`, for media. The hooks get the context of the player's request that is most `like` it. */
+export type Request = (uri: string, init: RequestInit, like?: LoaderContext) => Promise<Response>;
 
 type Hooks = Partial<Pick<HlsConfig, "xhrSetup" | "fetchSetup" | "progressive">>;
 
@@ -14,18 +14,23 @@ type Hooks = Partial<Pick<HlsConfig, "xhrSetup" | "fetchSetup" | "progressive">>
 export function requester({ xhrSetup, fetchSetup, progressive }: Hooks): Request | undefined {
   // hls.js itself uses `fetch` only with `progressive`, to play segments before they are complete.
   if (fetchSetup && progressive)
-    return async (uri, init) =>
-      fetch(await fetchSetup({ url: uri, responseType: "arraybuffer" } as LoaderContext, init));
-  return xhrSetup && ((uri, init) => readByXhr(uri, init, xhrSetup));
+    return async (uri, init, like) => fetch(await fetchSetup(contextOf(uri, init, like), init));
+  return xhrSetup && ((uri, init, like) => readByXhr(contextOf(uri, init, like), init, xhrSetup));
+}
+
+function contextOf(url: string, { headers }: RequestInit, like?: LoaderContext): LoaderContext {
+  const [, first = 0, last = -1] = new Headers(headers).get("Range")?.split(/[=-]/) ?? [];
+  const [rangeStart, rangeEnd] = [Number(first), Number(last) + 1];
+  return { ...like, url, responseType: "arraybuffer", rangeStart, rangeEnd } as LoaderContext;
 }
 
 async function readByXhr(
-  uri: string,
+  context: LoaderContext,
   { headers, signal }: RequestInit,
   setup: NonNullable<HlsConfig["xhrSetup"]>,
 ): Promise<Response> {
   const xhr = new XMLHttpRequest();
-  const context = { url: uri, responseType: "arraybuffer" } as LoaderContext;
+  const uri = context.url;
   const open = () => {
     xhr.open("GET", uri, true);
   };

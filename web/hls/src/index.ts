@@ -33,7 +33,7 @@ import { needsNoParts } from "./control/live_distance.js";
 import { entrance, type Plain } from "./entrance.js";
 import { requester, type Request } from "./hooks.js";
 import { stayNear } from "./latency.js";
-import { loaders, resolvingLoaders } from "./loaders.js";
+import { loaders, resolvingLoaders, type Player } from "./loaders.js";
 import { watchOutsiders } from "./outsiders.js";
 import { followRestarts } from "./restarts.js";
 import { restrain } from "./restrain.js";
@@ -60,64 +60,67 @@ export class EspalierPlayer {
   /** Vue wraps only plain objects in proxies, through which private members cannot be read. */
   readonly [Symbol.toStringTag] = "EspalierPlayer";
   private readonly supply: Supply | undefined;
-  private request: Request;
+  #request: Request;
+  readonly #last: Player["last"] = {};
   /** The bytes of other streams than the channel's. */
-  private otherBytes = 0;
-  private readonly meter: Meter | undefined;
+  #otherBytes = 0;
+  readonly #meter: Meter | undefined;
   /** What the player knew when it last showed the channel. */
-  private played = { height: 0, bitrate: 0, download: 0, latencyMs: 0 };
-  private consent: Consent;
-  private readonly membership = new AdapterMembership();
-  private isDestroyed = false;
+  #played = { height: 0, bitrate: 0, download: 0, latencyMs: 0 };
+  #consent: Consent;
+  readonly #membership = new AdapterMembership();
+  #isDestroyed = false;
   /** The players that hls.js has made with our settings, and that still exist. */
-  private readonly players = new Map<Hls, WatchedPlayer>();
+  readonly #players = new Map<Hls, WatchedPlayer>();
   /** Makes each player follow the latest check-in. */
-  private readonly restraints = new WeakMap<Hls, () => void>();
-  private explained = "";
-  private queryTimer: ReturnType<typeof setTimeout> | undefined;
-  private unwatch: (() => void) | undefined;
+  readonly #restraints = new WeakMap<Hls, () => void>();
+  #explained = "";
+  #queryTimer: ReturnType<typeof setTimeout> | undefined;
+  #unwatch: (() => void) | undefined;
 
   constructor(private readonly options: PlayerOptions) {
-    this.consent = agreed(options.consent);
-    this.request = options.request ?? ((uri, init) => fetch(uri, init));
+    this.#consent = agreed(options.consent);
+    this.#request = options.request ?? ((uri, init) => fetch(uri, init));
     if (isTooOld()) {
-      this.standBy();
+      this.#standBy();
       return;
     }
     // A rollout that is not a number includes nobody.
     const isMember = Math.random() < (options.rollout === undefined ? 1 : options.rollout);
     if (!isMember && options.measure === false) return;
     const forViewer: EspalierOptions = {
-      latencyMs: () => (lastOf([...this.players.keys()])?.latency ?? 0) * 1_000,
+      latencyMs: () => (lastOf([...this.#players.keys()])?.latency ?? 0) * 1_000,
       ...options,
       onOrigin: (uri) => {
-        this.queryUrl(false, URL_QUERY_LINGER);
+        this.#queryUrl(false, URL_QUERY_LINGER);
         options.onOrigin?.(uri);
       },
     };
-    this.supply = new Supply(forViewer, (uri, init) => this.request(uri, init));
+    this.supply = new Supply(forViewer, (uri, init) =>
+      this.#request(uri, init, this.#last.context),
+    );
     const { viewer } = this.supply;
-    if (options.measure !== false) this.meter = new Meter(options, viewer, "hls.js", this.state);
+    if (options.measure !== false) this.#meter = new Meter(options, viewer, "hls.js", this.#state);
     if (!isMember) {
       // The viewer only lends its id to the measurements.
       viewer.close();
       return;
     }
     this.viewer = viewer;
-    if (options.onOrigin) this.queryUrl(true, URL_QUERY_DELAY);
-    this.unwatch = watchOutsiders(() => this.players.size === 0 && this.consent !== "off");
+    if (options.onOrigin) this.#queryUrl(true, URL_QUERY_DELAY);
+    this.#unwatch = watchOutsiders(() => this.#players.size === 0 && this.#consent !== "off");
   }
 
   /** Leaves hls.js to itself. A page that knows only the channel still needs the stream's URL. */
-  private standBy(): void {
+  #standBy(): void {
     console.warn(`Espalier takes no part: ${TOO_OLD}.`);
     if (!this.options.onOrigin) return;
-    this.lookUp().then((source) => {
-      if (!this.isDestroyed) this.options.onOrigin?.(source);
+    this.#lookUp().then((source) => {
+      if (!this.#isDestroyed) this.options.onOrigin?.(source);
     }, console.warn);
   }
 
-  private readonly lookUp = async (): Promise<string> => {
+  readonly #lookUp = async (): Promise<string> => {
     const { endpoints, channel, token } = this.options;
     const given = typeof token === "function" ? await token() : token;
     return (await lookUp(endpoints[0] ?? "", { channel }, given)).source;
@@ -129,16 +132,16 @@ export class EspalierPlayer {
   }
 
   /** The newest player that shows the channel, and its element. */
-  private get showing(): [Hls, WatchedPlayer] | undefined {
+  get #showing(): [Hls, WatchedPlayer] | undefined {
     const shows = ({ source, isOurs, media }: WatchedPlayer) => source && isOurs && media;
-    return lastOf([...this.players].filter(([, player]) => shows(player)));
+    return lastOf([...this.#players].filter(([, player]) => shows(player)));
   }
 
-  private readonly state = (): PlayerState => {
-    const [hls] = this.showing ?? [];
+  readonly #state = (): PlayerState => {
+    const [hls] = this.#showing ?? [];
     const level = hls?.levels[hls.currentLevel];
     if (hls && level)
-      this.played = {
+      this.#played = {
         height: level.height || ((hls.media as HTMLVideoElement | null)?.videoHeight ?? 0),
         bitrate: level.averageBitrate,
         download: hls.bandwidthEstimate,
@@ -146,53 +149,53 @@ export class EspalierPlayer {
       };
     const totals = totalsOf(this.member, this.supply?.plainBytes ?? 0);
     const shifted = this.supply?.countShifted();
-    return { ...totals, ...this.played, ...shifted, consent: this.consent, estimated: false };
+    return { ...totals, ...this.#played, ...shifted, consent: this.#consent, estimated: false };
   };
 
   /** Leaves the tree if it has not helped for some fragments, and joins again when it may. */
-  private judge({ proxy, viewer, origin, admission }: Supply): void {
-    const judgement = this.membership.judge(
+  #judge({ proxy, viewer, origin, admission }: Supply): void {
+    const judgement = this.#membership.judge(
       proxy.participation,
       proxy.has("staysOut"),
       viewer.hasSession,
       performance.now(),
     );
     if (!judgement) return;
-    this.joinOrLeave(judgement.why);
+    this.#joinOrLeave(judgement.why);
     if (!judgement.counted) return;
     admission.obstacle = judgement.counted;
-    const sources = this.watched.map(({ source }) => source);
+    const sources = this.#watched.map(({ source }) => source);
     const text =
       judgement.counted === "too_late"
         ? "Espalier leaves the tree, because hls.js needs its segments before the tree has them."
         : `Espalier leaves the tree, because it has nothing that hls.js reads. hls.js plays ` +
           `${sources.join(", ")}, and the channel "${this.options.channel}" is ${origin ?? "unknown"}.`;
-    if (text !== this.explained) console.warn(text);
-    this.explained = text;
+    if (text !== this.#explained) console.warn(text);
+    this.#explained = text;
   }
 
-  private get watched(): WatchedPlayer[] {
-    return [...this.players.values()];
+  get #watched(): WatchedPlayer[] {
+    return [...this.#players.values()];
   }
 
   /** Begins or ends a session that only asks for the channel's URL, after some time. */
-  private queryUrl(isWanted: boolean, after: number): void {
-    clearTimeout(this.queryTimer);
-    this.queryTimer = setTimeout(() => {
-      this.membership.queryUrl(
+  #queryUrl(isWanted: boolean, after: number): void {
+    clearTimeout(this.#queryTimer);
+    this.#queryTimer = setTimeout(() => {
+      this.#membership.queryUrl(
         isWanted,
-        this.watched.some(({ source }) => source !== undefined),
+        this.#watched.some(({ source }) => source !== undefined),
       );
-      this.joinOrLeave("no player has loaded the stream");
+      this.#joinOrLeave("no player has loaded the stream");
     }, after);
   }
 
   /** Joins or leaves the tree if the last event calls for that. `reason` names the event. */
-  private joinOrLeave(reason: string): void {
+  #joinOrLeave(reason: string): void {
     if (!this.supply) return;
-    const isAbsent = this.watched.every(({ absence }) => absence);
+    const isAbsent = this.#watched.every(({ absence }) => absence);
     const { engine } = this.supply.admission;
-    const consent = this.membership.poll(this.consent, isAbsent, engine, performance.now());
+    const consent = this.#membership.poll(this.#consent, isAbsent, engine, performance.now());
     if (consent) this.viewer?.setConsent(consent, reason);
   }
 
@@ -201,48 +204,48 @@ export class EspalierPlayer {
    * read what comes from the CDN. The configuration can be used for any number of players.
    */
   config(config: Partial<HlsConfig> = {}): Partial<HlsConfig> {
-    if (this.isDestroyed)
+    if (this.#isDestroyed)
       console.warn(
         "This EspalierPlayer was destroyed, so the stream comes from the CDN. Create a new one.",
       );
-    if (!this.viewer && !this.options.resolve && !this.meter) return config;
-    const enters = (hls: Hls, plain: Plain) => this.enters(hls, config, plain);
+    if (!this.viewer && !this.options.resolve && !this.#meter) return config;
+    const enters = (hls: Hls, plain: Plain) => this.#enters(hls, config, plain);
     return Object.assign({}, config, { cmcdController: entrance(enters, config.cmcdController) });
   }
 
   /** Takes a new player, and returns its loaders. `own` are the page's settings. */
-  private enters(hls: Hls, own: Partial<HlsConfig>, plain: Plain): ReturnType<typeof loaders> {
+  #enters(hls: Hls, own: Partial<HlsConfig>, plain: Plain): ReturnType<typeof loaders> {
     const { supply, member: viewer, options } = this;
     if (isTooOld() && options.resolve) return resolvingLoaders(options.resolve, plain);
-    if (!options.request) this.request = requester(hls.config) ?? this.request;
+    if (!options.request) this.#request = requester(hls.config) ?? this.#request;
     viewer?.takeParts(hls.config.lowLatencyMode);
     stayNear(hls, own, () => viewer?.hasSession ?? false);
     const serves = () =>
       (viewer?.statistics()?.children.length ?? 0) > 0 ||
       !!supply?.proxy.participation.lingers(performance.now());
     const changed = () => {
-      if (player.isDestroyed) this.players.delete(hls);
-      this.joinOrLeave(player.absence ?? "");
+      if (player.isDestroyed) this.#players.delete(hls);
+      this.#joinOrLeave(player.absence ?? "");
     };
     const player: WatchedPlayer = new WatchedPlayer(hls, serves, changed, () => {
-      this.meter?.follow(this.showing?.[1].media);
+      this.#meter?.follow(this.#showing?.[1].media);
     });
-    this.players.set(hls, player);
+    this.#players.set(hls, player);
     // The last measurement may be made when the player no longer exists.
-    if (this.meter) hls.on(classOf(hls).Events.FRAG_BUFFERED, this.state);
+    if (this.#meter) hls.on(classOf(hls).Events.FRAG_BUFFERED, this.#state);
     const ours = () => (player.isOurs ? supply : undefined);
     followRestarts(hls, {
-      origin: () => (this.isDestroyed ? undefined : ours()?.origin),
+      origin: () => (this.#isDestroyed ? undefined : ours()?.origin),
       moves: player.moves,
-      lookUp: this.lookUp,
+      lookUp: this.#lookUp,
     });
     let discontinuity = 0;
     if (supply)
-      this.restraints.set(
+      this.#restraints.set(
         hls,
         restrain(hls, supply, () => player.isOurs),
       );
-    hls.on(classOf(hls).Events.MANIFEST_LOADING, this.checkIn);
+    hls.on(classOf(hls).Events.MANIFEST_LOADING, this.#checkIn);
     hls.on(classOf(hls).Events.FRAG_LOADED, (_, { frag, part }) => {
       if (!supply || !player.isOurs || (frag.type as string) !== "main") return;
       if (discontinuity !== frag.cc) supply.proxy.participation.changed(performance.now());
@@ -252,47 +255,54 @@ export class EspalierPlayer {
         hls.latestLevelDetails?.targetduration ?? 1,
       );
       if (part && isFar && supply.proxy.reception.hasOnlySegments) hls.lowLatencyMode = false;
-      this.judge(supply);
+      this.#judge(supply);
     });
-    const count = (bytes: number) => (this.otherBytes += bytes);
+    const count = (bytes: number) => (this.#otherBytes += bytes);
     return loaders(
-      { hls, supply: ours, resolve: options.resolve, request: this.request, count },
+      {
+        hls,
+        supply: ours,
+        resolve: options.resolve,
+        request: this.#request,
+        last: this.#last,
+        count,
+      },
       plain,
     );
   }
 
   /** Begins to check in. */
-  private readonly checkIn = (): void => {
+  readonly #checkIn = (): void => {
     const { supply } = this;
-    if (!supply || this.isDestroyed) return;
+    if (!supply || this.#isDestroyed) return;
     const watcher = (): Watcher => ({
-      consent: this.viewer ? this.consent : "off",
-      isKnown: !!this.meter,
-      isWatching: this.watched.some(({ idleness }) => !idleness),
+      consent: this.viewer ? this.#consent : "off",
+      isKnown: !!this.#meter,
+      isWatching: this.#watched.some(({ idleness }) => !idleness),
       isSteered: true,
       fromCdn: supply.plainBytes,
     });
     const query = () => ({ channel: this.options.channel });
     void supply.admission.start(query, watcher, (joins) => {
-      for (const [hls, player] of this.players) {
-        this.restraints.get(hls)?.();
+      for (const [hls, player] of this.#players) {
+        this.#restraints.get(hls)?.();
         if (joins && player.isOurs) player.join();
       }
-      this.joinOrLeave(NOT_NEEDED);
+      this.#joinOrLeave(NOT_NEEDED);
     });
   };
 
   /** Changes what the viewer agrees to. Playback continues. */
   setConsent(value: Consent): void {
-    this.consent = agreed(value);
-    if (this.options.onOrigin && this.supply?.origin === undefined) this.queryUrl(true, 0);
+    this.#consent = agreed(value);
+    if (this.options.onOrigin && this.supply?.origin === undefined) this.#queryUrl(true, 0);
     this.supply?.admission.refresh();
-    this.joinOrLeave("the viewer's consent has changed");
+    this.#joinOrLeave("the viewer's consent has changed");
   }
 
   /** The bytes of media since the player was created. */
   get totals(): Totals {
-    return totalsOf(this.member, this.otherBytes + (this.supply?.plainBytes ?? 0));
+    return totalsOf(this.member, this.#otherBytes + (this.supply?.plainBytes ?? 0));
   }
 
   /** Returns the current figures. `hls` is the player, which knows the latency and the buffer. */
@@ -306,12 +316,12 @@ export class EspalierPlayer {
    * destroys it too.
    */
   destroy(): void {
-    this.isDestroyed = true;
-    clearTimeout(this.queryTimer);
-    this.unwatch?.();
-    this.meter?.close();
+    this.#isDestroyed = true;
+    clearTimeout(this.#queryTimer);
+    this.#unwatch?.();
+    this.#meter?.close();
     this.supply?.admission.stop();
-    for (const hls of this.players.keys()) this.restraints.get(hls)?.();
+    for (const hls of this.#players.keys()) this.#restraints.get(hls)?.();
     this.viewer?.close();
   }
 }

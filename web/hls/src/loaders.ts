@@ -33,13 +33,15 @@ export interface Player {
   readonly resolve: Resolve | undefined;
   /** Sends a request to the CDN as the player would. */
   readonly request: Request;
+  /** The last request for a fragment of the channel. */
+  readonly last: { context?: LoaderContext };
   /** Counts the bytes of other streams. */
   readonly count: (bytes: number) => void;
 }
 
 class FragmentLoader extends PlainLoader {
-  private pending: Pending | undefined;
-  private watching: ReturnType<typeof setInterval> | undefined;
+  #pending: Pending | undefined;
+  #watching: ReturnType<typeof setInterval> | undefined;
 
   constructor(
     plain: Loader<LoaderContext>,
@@ -56,7 +58,13 @@ class FragmentLoader extends PlainLoader {
     const { stats } = this;
     const chunks: Uint8Array[] = [];
     let took = 0;
+    const began = performance.now();
+    const { maxTimeToFirstByteMs, maxLoadTimeMs } = configuration.loadPolicy;
     const take = (reply: Reply): void => {
+      const limit = Math.min(chunks.length > 0 ? Infinity : maxTimeToFirstByteMs, maxLoadTimeMs);
+      // The CDN has the policy's whole time, so a wait for the tree causes no error.
+      const isOverdue = reply.type === "wait" && performance.now() > began + limit;
+      if (isOverdue) this.#pending?.cancel();
       // hls.js would take the wait for the signer for a slow connection.
       if (chunks.length === 0) stats.loading.start = stats.loading.first = performance.now();
       if (reply.type === "bytes") {
@@ -64,29 +72,29 @@ class FragmentLoader extends PlainLoader {
         took += reply.ms;
         stats.loaded += reply.body.byteLength;
         stats.total = reply.total ?? 0;
-      } else if (reply.type === "end") this.succeed(context, joined(chunks), took);
-      else if (reply.type === "cdn") {
+      } else if (reply.type === "end") this.#succeed(context, joined(chunks), took);
+      else if (reply.type === "cdn" || isOverdue) {
         // hls.js's own loader refuses to start twice.
         stats.loading.start = stats.loading.first = stats.loaded = stats.total = 0;
-        super.load(context, configuration, this.observed(context, callbacks));
+        super.load(context, configuration, this.#observed(context, callbacks));
       }
     };
     this.context = context;
     this.waiting = callbacks;
-    this.pending = this.ask(context, take);
-    take({ type: this.pending ? "wait" : "cdn" });
-    if (this.pending && !context.part && (context.frag.type as string) === "main")
-      this.watching = setInterval(this.reportProgress.bind(this, context), WATCH_MS);
+    this.#pending = this.#ask(context, take);
+    take({ type: this.#pending ? "wait" : "cdn" });
+    if (this.#pending && !context.part && (context.frag.type as string) === "main")
+      this.#watching = setInterval(this.#reportProgress.bind(this, context), WATCH_MS);
   }
 
   /** Switches down if the engine says so. hls.js never abandons a fragment for its lowest rendition. */
-  private reportProgress({ frag }: FragmentLoaderContext): void {
+  #reportProgress({ frag }: FragmentLoaderContext): void {
     const { hls } = this.player;
     const { loaded, total, loading } = this.stats;
     const own = hls.levels[frag.level];
     const lowest = hls.levels[hls.minAutoLevel];
     if (!own || !lowest || own === lowest || !hls.autoLevelEnabled) return;
-    const bps = this.pending?.abandons({
+    const bps = this.#pending?.abandons({
       loadedBytes: loaded,
       totalBytes: total,
       elapsedMs: performance.now() - loading.start,
@@ -101,7 +109,7 @@ class FragmentLoader extends PlainLoader {
     this.abort();
   }
 
-  private ask(context: FragmentLoaderContext, reply: (reply: Reply) => void): Pending | undefined {
+  #ask(context: FragmentLoaderContext, reply: (reply: Reply) => void): Pending | undefined {
     const { url, frag } = context;
     const supply = frag.sn === "initSegment" ? undefined : this.player.supply();
     const rendition = renditionOf(this.player.hls, frag);
@@ -109,11 +117,13 @@ class FragmentLoader extends PlainLoader {
     const details = rendition.kind === "variant" && this.player.hls.levels[frag.level]?.details;
     const behind = details ? (details.edge - frag.start - frag.duration) * 1_000 : NaN;
     const track = supply?.requested({ url, discontinuity: frag.cc }, find, behind);
-    if (!track && !supply?.proxy.awaits(track)) return undefined;
-    return supply?.deliver(track, this.requestOf(context), reply, find);
+    const request = this.#requestOf(context);
+    if (supply) this.player.last.context = context;
+    if (!track && !supply?.proxy.awaits(track, request.deadline())) return undefined;
+    return supply?.deliver(track, request, reply, find);
   }
 
-  private requestOf(context: FragmentLoaderContext): Asking {
+  #requestOf(context: FragmentLoaderContext): Asking {
     const { url, frag, part, rangeStart = 0, rangeEnd } = context;
     const { hls, resolve, request } = this.player;
     return {
@@ -124,12 +134,12 @@ class FragmentLoader extends PlainLoader {
       discontinuity: frag.cc,
       isTimeReported: true,
       deadline: () => timeUntil((part ?? frag).start, hls.media),
-      send: async (init: RequestInit) => request((await resolve?.(url)) ?? url, init),
+      send: async (init: RequestInit) => request((await resolve?.(url)) ?? url, init, context),
     };
   }
 
   /** Passes a fragment from the tree to hls.js, which derives the bandwidth from `took`, in ms. */
-  private succeed(context: LoaderContext, data: ArrayBuffer, took: number): void {
+  #succeed(context: LoaderContext, data: ArrayBuffer, took: number): void {
     const { stats, waiting } = this;
     const end = performance.now();
     this.waiting = undefined;
@@ -146,7 +156,7 @@ class FragmentLoader extends PlainLoader {
   }
 
   /** Returns callbacks that show the CDN's response to the supply, before hls.js sends it to its worker. */
-  private observed(asked: FragmentLoaderContext, callbacks: Callbacks): Callbacks {
+  #observed(asked: FragmentLoaderContext, callbacks: Callbacks): Callbacks {
     const { frag, url } = asked;
     const { onProgress } = callbacks;
     const chunks: Uint8Array[] = [];
@@ -160,13 +170,13 @@ class FragmentLoader extends PlainLoader {
       const body = chunks.length > 0 ? joined(chunks) : response.data;
       const isVariant = (frag.type as string) === "main" && frag.sn !== "initSegment";
       const isRedirected = leadsElsewhere(url, response.url || url);
-      if (this.pending && body instanceof ArrayBuffer)
-        this.pending.fetched(body, end - first, isRedirected);
+      if (this.#pending && body instanceof ArrayBuffer)
+        this.#pending.fetched(body, end - first, isRedirected);
       else if (supply) supply.downloaded(stats.loaded, end - start, end - first, isVariant);
       else this.player.count(stats.loaded);
-      if (!this.pending && frag.sn !== "initSegment" && body instanceof ArrayBuffer) {
+      if (!this.#pending && frag.sn !== "initSegment" && body instanceof ArrayBuffer) {
         const rendition = renditionOf(this.player.hls, frag);
-        supply?.fetchedEarly(rendition, this.requestOf(asked), body, isRedirected);
+        supply?.fetchedEarly(rendition, this.#requestOf(asked), body, isRedirected);
       }
       callbacks.onSuccess(response, stats, ...rest);
     };
@@ -174,14 +184,14 @@ class FragmentLoader extends PlainLoader {
   }
 
   override abort(): void {
-    clearInterval(this.watching);
-    this.pending?.cancel();
+    clearInterval(this.#watching);
+    this.#pending?.cancel();
     super.abort();
   }
 
   override destroy(): void {
-    clearInterval(this.watching);
-    this.pending?.cancel();
+    clearInterval(this.#watching);
+    this.#pending?.cancel();
     super.destroy();
   }
 }
@@ -190,7 +200,7 @@ const hasCredentials = ({ hls: { config }, resolve }: Player, url: string): bool
   Boolean(config.xhrSetup ?? config.fetchSetup ?? resolve) || sendsCookies(url, "same-origin");
 
 /** Returns how long it takes until the player reaches a position, in ms. */
-function timeUntil(position: number, media: HTMLMediaElement | null): number {
+export function timeUntil(position: number, media: HTMLMediaElement | null): number {
   if (!media?.buffered.length) return 0;
   return Math.max(0, ((position - media.currentTime) * 1_000) / (media.playbackRate || 1));
 }

@@ -51,6 +51,20 @@ test("requests have the headers and cookies of the page's hook", async () => {
   expect(Xhr.last.withCredentials).toBe(true);
 });
 
+test("a hook that is only for fragments gets the player's context, with our URL and range", async () => {
+  const seen: unknown[] = [];
+  const read = requester({
+    xhrSetup: (xhr, _, context: any) => {
+      seen.push(context);
+      if (context.frag) xhr.setRequestHeader("x-session", "7");
+    },
+  });
+  const like: any = { url: "https://cdn.example/0.ts", type: "media-fragment", frag: { sn: 0 } };
+  const answer = await read!(URI, { headers: { Range: "bytes=100-101" } }, like);
+  expect(answer.status).toBe(206);
+  expect(seen.at(-1)).toMatchObject({ ...like, url: URI, rangeStart: 100, rangeEnd: 102 });
+});
+
 test("an aborted request ends", async () => {
   const abort = new AbortController();
   const read = requester({ xhrSetup: () => undefined });
@@ -70,7 +84,7 @@ test("`fetchSetup` is used if hls.js uses fetch", async () => {
   const fetchSetup = (context: { url: string }, init: unknown) => ({ ...context, init }) as any;
   expect(requester({ fetchSetup })).toBeUndefined();
   await requester({ fetchSetup, progressive: true })!(URI, { method: "GET" });
-  expect(asked).toEqual([{ url: URI, responseType: "arraybuffer", init: { method: "GET" } }]);
+  expect(asked).toMatchObject([{ url: URI, responseType: "arraybuffer", init: { method: "GET" } }]);
   expect(requester({})).toBeUndefined();
 });
 

@@ -15,13 +15,23 @@ class Plain {
   destroy() {}
 }
 
-async function load(url: string, { resolve, config = {}, bps = LENGTH * 40, ...plain }: any = {}) {
+const POLICY = { maxTimeToFirstByteMs: 10_000, maxLoadTimeMs: 120_000 };
+
+async function load(url: string, settings: any = {}) {
+  const { resolve, config = {}, bps = LENGTH * 40, loadPolicy = POLICY, ...plain } = settings;
   const it = tree([500_000, 250_000]);
   it.measure(bps);
   await pass(1_000);
   const media = { currentTime: 10, buffered: { length: 1 } };
   const hls: any = { config, media, levels: [{ url: [`${CDN}/v0.m3u8`] }] };
-  const player = { hls, supply: () => it.supply, resolve, request: it.cdn, count: vi.fn() };
+  const player = {
+    hls,
+    supply: () => it.supply,
+    resolve,
+    request: it.cdn,
+    last: {},
+    count: vi.fn(),
+  };
   const { fLoader: Fragments, pLoader } = loaders(player, { loader: Plain, ...plain }) as any;
   const [loader, ends] = [new Fragments({}), [] as unknown[]];
   const callbacks = {
@@ -31,7 +41,7 @@ async function load(url: string, { resolve, config = {}, bps = LENGTH * 40, ...p
   };
   loader.load(
     { url, frag: { type: "main", level: 0, sn: 5, start: 14, duration: 2 } },
-    {},
+    { loadPolicy },
     callbacks,
   );
   await pass(0);
@@ -65,6 +75,20 @@ test("a fragment that makes no progress comes from the CDN", async () => {
   await pass(3_000);
   expect(ends).toEqual([`Plain ${urlOf(35)}`]);
 });
+
+test.each([
+  ["its first byte", { maxTimeToFirstByteMs: 500 }],
+  ["all of it", { maxLoadTimeMs: 500 }],
+])(
+  "a fragment waits for the tree no longer than `fragLoadPolicy` allows for %s",
+  async (_, own) => {
+    const { ends } = await load(urlOf(36), { loadPolicy: { ...POLICY, ...own } });
+    await pass(450);
+    expect(ends).toEqual([]);
+    await pass(200);
+    expect(ends).toEqual([`Plain ${urlOf(36)}`]);
+  },
+);
 
 test("a page with a request hook must first show that its bytes are the channel's", async () => {
   const { ends } = await load(urlOf(35), { config: { xhrSetup: vi.fn() } });

@@ -64,6 +64,18 @@ function joins() {
   expect(log.splice(0)).toEqual([undefined]);
 }
 
+test.each([
+  ["has begun to play and loads quickly", 12, 100, [undefined]],
+  ["has only its first segment", 10, 100, []],
+  ["needs most of its connection", 12, 1_000, []],
+])("a player that %s joins before it has the newest segment, or not", (_, start, ms, expected) => {
+  Object.assign(player, { media: { currentTime: 10, buffered: { length: 1 } } });
+  plays();
+  const stats = { loading: { start: 0, end: ms } };
+  player.emit(Hls.Events.FRAG_LOADED, { frag: { start, duration: 2, stats }, part: null });
+  expect(log).toEqual(expected);
+});
+
 test("a viewer who never presses play does not join", () => {
   player.buffers();
   vi.advanceTimersByTime(300_000);

@@ -13,9 +13,10 @@ use crate::command::{Command, LinkSide};
 use crate::event::LinkDown;
 use crate::frame::{Frame, Hello, OutgoingFrame, Ping, VERSIONS};
 use crate::link::{Link, Phase};
-use crate::liveness::{DEAD_AFTER, Health, Liveness, PING_AGAIN_AFTER, SILENT_AFTER};
+use crate::liveness::{DEAD_AFTER, Health, Liveness, PING_AFTER, PING_AGAIN_AFTER, SILENT_AFTER};
 use crate::stripe::Stripe;
 use crate::timing::{REPLANNING, SEPARATION};
+use crate::track::Track;
 use crate::uplink;
 
 use super::RelayEngine;
@@ -66,7 +67,11 @@ impl RelayEngine {
         let takers = self.assignment.children.iter().chain(&self.assignment.mesh.takers);
         let mut wanted: BTreeMap<_, _> = takers.map(|peer| (*peer, LinkSide::Await)).collect();
         let parents = self.tracks.iter().flat_map(|it| &it.stripes).flat_map(Stripe::peers);
-        for peer in parents.chain(self.assignment.mesh.suppliers.iter().copied()) {
+        // A new link costs much more than an open one.
+        let is_affordable =
+            |peer: &PeerId| !self.overload.lag.is_strained() || self.links.contains_key(peer);
+        let suppliers = self.assignment.mesh.suppliers.iter().copied().filter(is_affordable);
+        for peer in parents.chain(suppliers) {
             if !wanted.contains_key(&peer) || self.config.peer < peer {
                 wanted.insert(peer, LinkSide::Offer);
             }
@@ -108,12 +113,10 @@ impl RelayEngine {
         let now = self.now;
         self.line.separated.retain(|_, until| now < *until);
         let peers: Vec<PeerId> = self.links.keys().copied().collect();
-        let stripes = self.tracks.iter().flat_map(|track| &track.stripes);
-        let parents: Vec<PeerId> = stripes
-            .flat_map(|stripe| [stripe.parent(), stripe.assigned.parent])
-            .flatten()
-            .collect();
-        let lacks_parent = parents.iter().any(|parent| !self.is_alive(*parent));
+        let lacks_parent = self.tracks.iter().flat_map(parents_in).any(|it| !self.is_alive(it));
+        // Between two segments, a parent has nothing to send.
+        let is_due = |track: &&Track| track.due().is_none_or(|due| now + PING_AFTER >= due);
+        let parents: Vec<PeerId> = self.tracks.iter().filter(is_due).flat_map(parents_in).collect();
         for peer in peers {
             let nonce = uplink::timed(self.random());
             let is_source = self.tracks.iter().any(|track| track.is_had_from(peer))
@@ -139,7 +142,7 @@ impl RelayEngine {
                         || parents.contains(&peer)
                         || is_source && lacks_parent
                         || link.pace.is_owing()
-                        || !link.downstream.subscriptions().is_empty();
+                        || link.in_flight > 0;
                     link.liveness.set_role(is_source, is_in_use, now);
                     if let Some(bytes) = link.liveness.take_ping(nonce, now) {
                         self.commands.push_back(Command::SendPing { peer, bytes });
@@ -376,7 +379,9 @@ impl RelayEngine {
                 self.ticks.is_dirty |= link.health(now) != Health::Alive;
                 link.liveness.on_bytes(now);
             }
-            if link.on_buffered(bytes, now) {
+            // Further connections help only against loss on a long path, and cost a busy device most.
+            let may_help = !link.liveness.is_near() && !self.overload.lag.is_strained();
+            if link.on_buffered(bytes, may_help, now) {
                 self.commands.push_back(Command::AddConnections { peer });
             }
         }
@@ -421,4 +426,9 @@ impl RelayEngine {
 pub(super) fn up(links: &mut BTreeMap<PeerId, Link>, peer: PeerId) -> Option<&mut Link> {
     let link = links.get_mut(&peer);
     link.filter(|link| link.phase == Phase::Up)
+}
+
+/// Returns the present parents of a track's stripes, and the assigned ones.
+fn parents_in(track: &Track) -> impl Iterator<Item = PeerId> {
+    track.stripes.iter().flat_map(|stripe| [stripe.parent(), stripe.assigned.parent]).flatten()
 }

@@ -53,9 +53,11 @@ use crate::stripe::Stripe;
 use crate::track::Track;
 use crate::uplink::Uplink;
 
-/// The interval between ticks while objects are being received.
+/// There are so many ticks in the time that the most urgent object has to spare.
+const TICKS_IN_SPARE: u32 = 16;
+/// The shortest interval between ticks.
 const BUSY_TICK: Duration = Duration::from_millis(50);
-/// The interval between ticks otherwise.
+/// The longest one.
 const IDLE_TICK: Duration = Duration::from_millis(500);
 /// An event triggers a tick if the last one was at least this long ago. While a stream flows, its
 /// events therefore replace most timers.
@@ -122,6 +124,7 @@ impl RelayEngine {
     /// Handles an event. Execute all commands from [`Self::poll_command`] afterwards.
     pub fn handle(&mut self, event: Event, now: Duration) {
         self.now = self.now.max(now);
+        self.note_lag();
         self.close_links_after_sleep();
         let is_due = self.uplink.ready_at().is_some_and(|at| at <= self.now);
         let (is_routine, held) = (!is_due && self.is_routine(&event), self.ring.bytes());
@@ -192,29 +195,33 @@ impl RelayEngine {
             if self.is_shifted() { self.tend_shift(t) } else { self.tend_bypass(t) }
         }
         self.tend_fetches();
-        self.schedule_chunks();
+        let spare = self.schedule_chunks();
         self.advertise();
         if !self.is_shifted() {
             (0..self.tracks.len()).for_each(|t| self.report_sources(t));
             self.tend_feed();
         }
         self.make_room();
-        self.plan_next_tick();
+        self.plan_next_tick(spare);
+    }
+
+    fn note_lag(&mut self) {
+        let late = self.poll_timeout().and_then(|due| self.now.checked_sub(due));
+        // A relay has no viewer to protect.
+        if let Some(late) = late.filter(|_| self.config.role != PeerRole::Relay) {
+            self.overload.on_timer(late, self.now);
+            self.uplink.lag = self.overload.lag.usual();
+        }
     }
 
     fn tend_overload(&mut self) {
-        // A relay has no viewer to protect.
         if self.config.role == PeerRole::Relay {
             return;
         }
-        let since = |at| self.now.saturating_sub(at);
-        // Without links, relaying is not the cause. Pages are often busy while they load.
-        let late = if self.links.is_empty() { Duration::ZERO } else { since(self.ticks.next) };
-        self.overload.on_tick(late, since(self.ticks.last), self.now);
         let is_low =
             |it: &Track| it.tree_flowed && !it.bypass && it.buffer(self.now) < it.margin() * 2;
         // Alone, a viewer would take a shared line away from its neighbours in the LAN.
-        let may_leave = self.overload.is_busy()
+        let may_leave = self.overload.lag.is_busy()
             || self.assignment.mesh.cdn == CdnAccess::Open
                 && !self.links.values().any(|link| self.is_in_lan(link));
         if may_leave && !self.links.is_empty() && self.tracks.iter().any(is_low) {
@@ -222,9 +229,9 @@ impl RelayEngine {
         }
     }
 
-    fn plan_next_tick(&mut self) {
-        let interval = if self.ring.wants_any() { BUSY_TICK } else { IDLE_TICK };
-        let tick = self.now + interval;
+    fn plan_next_tick(&mut self, spare: Duration) {
+        let whole_ms = u64::try_from((spare / TICKS_IN_SPARE).as_millis()).unwrap_or(u64::MAX);
+        let tick = self.now + Duration::from_millis(whole_ms).clamp(BUSY_TICK, IDLE_TICK);
         let up = self.links.values().filter(|link| link.phase == Phase::Up);
         let alive = up.map(|link| link.liveness.timeout(self.now)).min();
         // Wait at least a millisecond, so that a link that stays dead does not cause a busy loop.

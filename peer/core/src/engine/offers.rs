@@ -60,7 +60,9 @@ impl RelayEngine {
 
     /// Sends a HAVE for each sought object whose chunks have changed.
     pub(super) fn advertise(&mut self) {
-        let has_spare = self.uplink.has_spare() && self.overload.takes_children(self.now);
+        let has_spare = self.uplink.has_spare()
+            && !self.overload.lag.is_strained()
+            && self.overload.takes_children(self.now);
         let seekers = self.links.iter().filter(|(_, it)| !it.downstream.sought.is_empty());
         for peer in seekers.map(|(peer, _)| *peer).collect::<Vec<_>>() {
             let offers = self.serves(peer) && (has_spare || self.depends(peer));

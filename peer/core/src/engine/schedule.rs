@@ -5,7 +5,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use espalier_media::{ChunkIndex, ObjectKey};
-use espalier_model::{PeerId, Source};
+use espalier_model::{CdnAccess, PeerId, Source};
 
 use super::RelayEngine;
 use crate::frame::{ChunkRun, Frame, MAX_RANGES};
@@ -17,13 +17,20 @@ use crate::scheduler::{self, Queues, Reason};
 const MAX_OBJECTS: usize = 32;
 
 impl RelayEngine {
-    pub(super) fn schedule_chunks(&mut self) {
+    ///
+    /// Returns the time that the most urgent object has to spare.
+    pub(super) fn schedule_chunks(&mut self) -> Duration {
         let mut wanted = Vec::new();
         for (t, track) in self.tracks.iter().enumerate() {
             let keys = track.index.into_iter().flat_map(|index| self.ring.wanted_of(index));
             wanted.extend(keys.take(MAX_OBJECTS).map(|key| (self.time_left(t, key), *key, t)));
         }
         wanted.sort_unstable();
+        let is_urgent =
+            |t: usize| self.assignment.mesh.cdn != CdnAccess::Open || self.tracks[t].is_in_parts();
+        let spare =
+            wanted.iter().map(|(left, _, t)| if is_urgent(*t) { Duration::ZERO } else { *left });
+        let spare = spare.min().unwrap_or(Duration::MAX);
         self.tracks.iter_mut().for_each(|track| track.is_pressed = false);
         let mut queues = Queues::default();
         for (left, key, t) in wanted {
@@ -38,6 +45,7 @@ impl RelayEngine {
         for (peer, link) in &mut self.links {
             link.pace.set_owing(queues.length(Source::Peer(*peer)) > 0, self.now);
         }
+        spare
     }
 
     fn schedule_object(&mut self, t: usize, key: ObjectKey, left: Duration, queues: &mut Queues) {

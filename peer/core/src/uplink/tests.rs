@@ -281,9 +281,9 @@ fn a_line_that_was_busy_is_tried_again_after_a_while_without_data() {
 }
 
 #[test]
-fn a_message_takes_the_uplink_for_a_fiftieth_of_a_second_or_is_an_eighth_of_a_chunk() {
+fn a_message_takes_the_uplink_for_30_ms_or_is_an_eighth_of_a_chunk() {
     for (mbit, length) in
-        [(1, 7_680), (5, 12_288), (10, 20_480), (20, 30_720), (25, 61_440), (1_000, 61_440)]
+        [(1, 7_680), (5, 15_360), (10, 30_720), (16, 30_720), (17, 61_440), (1_000, 61_440)]
     {
         let line = Line::new(true, mbit * MBIT, MBIT);
         assert_eq!(line.uplink.fragment(), length, "{mbit} Mbit/s");

@@ -187,7 +187,8 @@ fn a_child_can_take_its_parents_position() {
 
 #[test]
 fn viewers_behind_symmetric_nats_are_fed_over_ipv6() {
-    let [without, with] = ["homes", "ipv6"].map(|scene| compare(scene, 1).0.offload());
+    // One outage can decide the stalls of a single seed.
+    let [without, with] = ["homes", "ipv6"].map(|scene| compare(scene, 3).0.offload());
     assert!(with > without + 3.0, "{with}, {without}");
 }
 

@@ -47,7 +47,8 @@ export class AskedViewer extends AnyPlayer {
       (is) => (is ? undefined : "the channel's rollout or experiment does not include this viewer"),
       (error: unknown) => {
         const reason = error instanceof Error ? error.message : String(error);
-        if (reason !== this.asking.refusal) console.warn(`Espalier does not ask the viewer: ${reason}`);
+        if (reason !== this.asking.refusal)
+          console.warn(`Espalier does not ask the viewer: ${reason}`);
         return reason;
       },
     );

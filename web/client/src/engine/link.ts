@@ -99,11 +99,11 @@ export class Link {
   }
 
   /** Records how many bytes still wait. Returns whether to add connections now. */
-  onBuffered(bytes: number, now: number): boolean {
+  onBuffered(bytes: number, mayHelp: boolean, now: number): boolean {
     const passed = Math.min(now - this.#behind.at, PING_AFTER);
     const ms = Math.max(0, this.#behind.ms + (this.inFlight > BEHIND ? passed : -passed / 4));
     [this.inFlight, this.#behind] = [bytes, { ms, at: now }];
-    const adds = ms > SLOW_AFTER && !this.#hasAddedConnections;
+    const adds = mayHelp && ms > SLOW_AFTER && !this.#hasAddedConnections;
     this.#hasAddedConnections ||= adds;
     return adds;
   }

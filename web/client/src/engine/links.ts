@@ -1,7 +1,12 @@
 /** Opens, monitors and closes the links to neighbours. */
 import { MAX_OUTBOX, OPEN_TIMEOUT, RETRY } from "../constants/core/engine/links.js";
 import { VERSIONS } from "../constants/core/frame.js";
-import { DEAD_AFTER, PING_AGAIN_AFTER, SILENT_AFTER } from "../constants/core/liveness.js";
+import {
+  DEAD_AFTER,
+  PING_AFTER,
+  PING_AGAIN_AFTER,
+  SILENT_AFTER,
+} from "../constants/core/liveness.js";
 import { REPLANNING, SEPARATION } from "../constants/core/timing.js";
 import { renewFetches } from "./fetching.js";
 import {
@@ -16,6 +21,7 @@ import { Link } from "./link.js";
 import { Liveness } from "./liveness.js";
 import type { RelayEngine } from "./relay_engine.js";
 import { sendStatement } from "./serving.js";
+import type { Track } from "./track.js";
 import { inOrder, type LinkSide, type LinkState } from "./types.js";
 import { timed } from "./uplink.js";
 
@@ -37,10 +43,12 @@ export function syncLinks(e: RelayEngine): void {
 }
 
 function wantedLinks(e: RelayEngine): Map<string, LinkSide> {
+  // A new link costs much more than an open one.
+  const affordable = (peer: string): boolean => !e.overload.lag.isStrained || e.links.has(peer);
   const takers = [...e.children, ...e.mesh.takers];
   const wanted = new Map<string, LinkSide>(takers.map((peer) => [peer, "await"]));
   const parents = e.tracks.flatMap((track) => track.stripes.flatMap((stripe) => stripe.peers()));
-  for (const peer of [...parents, ...e.mesh.suppliers])
+  for (const peer of [...parents, ...e.mesh.suppliers.filter(affordable)])
     if (!wanted.has(peer) || e.config.peer < peer) wanted.set(peer, "offer");
   wanted.delete(e.config.peer);
   for (const peer of e.separated.keys()) wanted.delete(peer);
@@ -70,10 +78,13 @@ function closeUnwanted(e: RelayEngine, peer: string): void {
 
 export function tendLinks(e: RelayEngine): void {
   for (const [peer, until] of [...e.separated]) if (e.now >= until) e.separated.delete(peer);
-  const parents = e.tracks
-    .flatMap(({ stripes }) => stripes)
-    .flatMap(({ parent, assigned }) => [parent, assigned.parent]);
-  const lacksParent = parents.some((parent) => parent !== undefined && !isAlive(e, parent));
+  const parentsIn = (tracks: readonly Track[]): (string | undefined)[] =>
+    tracks
+      .flatMap(({ stripes }) => stripes)
+      .flatMap(({ parent, assigned }) => [parent, assigned.parent]);
+  const lacksParent = parentsIn(e.tracks).some((it) => it !== undefined && !isAlive(e, it));
+  // Between two segments, a parent has nothing to send.
+  const parents = parentsIn(e.tracks.filter(({ due = 0 }) => e.now + PING_AFTER >= due));
   for (const [peer, link] of inOrder(e.links)) {
     const nonce = timed(e.random());
     if (link.phase === "up") {
@@ -110,7 +121,7 @@ function tendLink(
       isParent ||
       (isSource && lacksParent) ||
       link.pace.isOwing ||
-      link.downstream.subscriptions.length > 0;
+      link.inFlight > 0;
     link.liveness.setRole(isSource, isInUse, e.now);
     const bytes = link.liveness.takePing(nonce, e.now);
     if (bytes) e.commands.push({ type: "send_ping", peer, bytes });
@@ -309,7 +320,9 @@ export function onBuffered(e: RelayEngine, peer: string, bytes: number): void {
     if (link.health(e.now) !== "alive") e.dirty = true;
     link.liveness.onBytes(e.now);
   }
-  if (link.onBuffered(bytes, e.now)) e.commands.push({ type: "add_connections", peer });
+  // Further connections help only against loss on a long path, and cost a busy device most.
+  const mayHelp = !link.liveness.isNear && !e.overload.lag.isStrained;
+  if (link.onBuffered(bytes, mayHelp, e.now)) e.commands.push({ type: "add_connections", peer });
 }
 
 /** Sends a small frame at once, or as soon as the link has room. */

@@ -41,7 +41,8 @@ export function onUnavailable(e: RelayEngine, peer: string, key: ObjectKey): voi
 
 /** Sends a HAVE for each sought object whose chunks have changed. */
 export function advertise(e: RelayEngine): void {
-  const hasSpare = e.uplink.hasSpare && e.now >= e.overload.childlessUntil;
+  const hasSpare =
+    e.uplink.hasSpare && !e.overload.lag.isStrained && e.now >= e.overload.childlessUntil;
   for (const [peer, { downstream }] of inOrder(e.links))
     downstream.sought = downstream.sought.filter((sought) => {
       const object = e.ring.get(sought.object);

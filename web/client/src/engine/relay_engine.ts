@@ -13,7 +13,7 @@
  * The engine uses no socket and no clock, takes its random numbers from a
  * seed, and does not know HLS.
  */
-import { BUSY_TICK, IDLE_TICK, TICK_AGAIN } from "../constants/core/engine.js";
+import { BUSY_TICK, IDLE_TICK, TICKS_IN_SPARE, TICK_AGAIN } from "../constants/core/engine.js";
 import { PARTS } from "../constants/model/ids.js";
 import type { ObjectKey } from "../media/object.js";
 import type { SignedStatement, TrustedKeys } from "../media/statement.js";
@@ -126,12 +126,15 @@ export class RelayEngine {
     this.#randomState = random === 0n ? 1n : random;
     this.ring = new Ring(config.ringBytes);
     this.lease = new Lease(config.defaultLease);
-    this.uplink = new Uplink(config.uploadIsLimited, this.overload);
+    this.uplink = new Uplink(config.uploadIsLimited, this.overload.lag);
   }
 
   /** Handles an event. The caller must then execute all {@link commands}. */
   handle(event: Event, now: number): void {
     this.now = Math.max(this.now, now);
+    const late = this.now - this.timeout();
+    // A relay has no viewer to protect.
+    if (late >= 0 && this.config.role !== "relay") this.overload.onTimer(late, this.now);
     closeLinksAfterSleep(this);
     this.#take(event);
     if (this.dirty || this.now >= Math.min(this.nextTick, this.#lastTick + TICK_AGAIN))
@@ -224,28 +227,25 @@ export class RelayEngine {
       else tendBypass(this, track);
     }
     tendFetches(this);
-    scheduleChunks(this);
+    const spare = scheduleChunks(this);
     advertise(this);
     if (!this.isShifted) {
       for (const track of this.tracks) reportSources(this, track);
       tendFeed(this);
     }
     this.#makeRoom();
-    this.#schedule();
+    this.#schedule(spare);
   }
 
   #tendOverload(): void {
     const { now, overload } = this;
-    // Without links, relaying is not the cause. Pages are often busy while they load.
-    const late = this.links.size === 0 ? 0 : Math.max(0, now - this.nextTick);
-    overload.onTick(late, now - this.#lastTick, now);
     const isLow = (one: Track): boolean =>
       one.treeFlowed && !one.bypass && one.buffer(now) < one.margin * 2;
     if (this.links.size === 0 || !this.tracks.some(isLow)) return;
     // Alone, a viewer would take a shared line away from its neighbours in the LAN.
     const isShared =
       this.mesh.cdn !== "open" || [...this.links.keys()].some((peer) => isInLan(this, peer));
-    if (overload.isBusy || !isShared) overload.onLowBuffer(this.uplink.isExhausted, now);
+    if (overload.lag.isBusy || !isShared) overload.onLowBuffer(this.uplink.isExhausted, now);
   }
 
   /** The upload that this viewer can spare. For the orchestrator, 0 means that nothing was measured. */
@@ -253,8 +253,9 @@ export class RelayEngine {
     return Math.min(this.uplink.spareBps, this.now < this.overload.childlessUntil ? 1 : Infinity);
   }
 
-  #schedule(): void {
-    let at = this.now + (this.ring.wantsAny ? BUSY_TICK : IDLE_TICK);
+  #schedule(spare: number): void {
+    const interval = Math.max(Math.floor(spare / TICKS_IN_SPARE), BUSY_TICK);
+    let at = this.now + Math.min(interval, IDLE_TICK);
     for (const link of this.links.values())
       if (link.phase === "up") at = Math.min(at, link.liveness.timeout(this.now));
     // Wait at least 1 ms, so that a link that stays dead cannot cause a busy loop.

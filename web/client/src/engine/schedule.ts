@@ -21,7 +21,8 @@ import { missingChunk, situation, timeLeft, transferTime } from "./situation.js"
 import type { Track } from "./track.js";
 import { inOrder } from "./types.js";
 
-export function scheduleChunks(e: RelayEngine): void {
+/** Returns the time that the most urgent object has to spare. */
+export function scheduleChunks(e: RelayEngine): number {
   const wanted = e.tracks.flatMap((track) => {
     track.isPressed = false;
     const keys = e.ring.wantedOf(track.index).slice(0, MAX_OBJECTS);
@@ -41,6 +42,8 @@ export function scheduleChunks(e: RelayEngine): void {
     }
   }
   for (const [peer, { pace }] of e.links) pace.setOwing(queues.length(peer) > 0, e.now);
+  const isUrgent = e.mesh.cdn !== "open";
+  return Math.min(...wanted.map(({ left, track }) => (isUrgent || track.isInParts ? 0 : left)));
 }
 
 function scheduleObject(

@@ -104,7 +104,7 @@ export class Uplink {
 
   constructor(
     private readonly isLimited: boolean,
-    private readonly timers = { isThrottled: false },
+    private readonly lag = { isThrottled: false, usual: 0 },
   ) {}
 
   /** Sets the upload that the peer has offered to the orchestrator. */
@@ -142,7 +142,10 @@ export class Uplink {
   #setRate(rate: number, now: number): void {
     const most = this.isLimited || this.#offer === 0 ? this.#offer : Infinity;
     this.#rate = Math.min(Math.max(rate, LOWEST), most);
-    const atOnce = this.timers.isThrottled ? AT_ONCE_THROTTLED : AT_ONCE;
+    const { isThrottled, usual } = this.lag;
+    const atOnce = isThrottled
+      ? AT_ONCE_THROTTLED
+      : AT_ONCE + Math.floor(Math.min(usual, TARGET) * 2);
     const burst = Math.floor((this.#rate * atOnce) / 8_000);
     if (this.pacer.rateBps === 0) this.pacer = new TokenBucket(this.#rate, burst, now);
     else this.pacer.configure(this.#rate, burst, now);
@@ -285,7 +288,7 @@ export class Uplink {
       this.#usedAt ??= now;
     }
     if (rtt !== undefined && (this.#hasQueued || this.isSlow))
-      this.#unanswered.push([number, now + rtt + TOLERANCE]);
+      this.#unanswered.push([number, now + rtt + TOLERANCE + this.lag.usual * 2]);
     return join(TIMED, number);
   }
 
@@ -317,11 +320,12 @@ export class Uplink {
 
   /**
    * Returns the nonce of the answer to a ping that has just arrived: the same, or with the time in
-   * its first half if the ping asks for it. The time is odd while this viewer reads from the CDN.
+   * its first half if the ping asks for it. The time is odd while this viewer reads from the CDN, or lags.
    */
   answer(nonce: bigint, now: number): bigint {
     const [first, number] = halves(nonce);
-    const time = clock(now) - (clock(now) % 2) + Number(now < this.#readAt + READING);
+    const isLate = now < this.#readAt + READING || this.lag.usual > TARGET * 2;
+    const time = clock(now) - (clock(now) % 2) + Number(isLate);
     return first === TIMED ? join(time, number) : nonce;
   }
 
@@ -342,10 +346,11 @@ export class Uplink {
     const probe = this.#probe;
     if (probe?.number !== number) return;
     this.#probe = undefined;
-    const waits = Math.max(
+    const waited = Math.max(
       noteWay(nonce, probe.at, shortest, now),
       now - probe.at - SILENT_AFTER / 2,
     );
+    const waits = Math.max(0, waited - Math.min(this.lag.usual * 2, PING_INTERVAL));
     // Neighbours on narrow lines read nearly all the time, and would hide this viewer's own queue.
     if (
       !saysReading(nonce) ||

@@ -2,6 +2,7 @@
 import type { Unused } from "./participation.js";
 
 export const NOT_NEEDED = "the origin does not need viewers to share now";
+export const BUSY = "the device is too busy to share";
 export const WATERMARKED = "the stream is marked per viewer";
 
 export type Obstacle = "absent" | "watermarked" | Unused | "waiting" | "not_needed";

@@ -15,8 +15,16 @@ import {
   TIMEOUT_SEGMENTS,
 } from "../constants/proxy/membership/participation.js";
 
+/**
+ * A page is too busy if it waits for a whole segment with this lag, or for half of one with twice as much. Only a page
+ * needs this rule, because its viewer shares a thread with the player.
+ */
+const BUSY_LAG = 12;
+/** How long it then plays without the tree at least. */
+const BUSY_PAUSE = 20_000;
+
 /** Why the tree is of no use. */
-export type Unused = "idle" | "useless" | "late";
+export type Unused = "idle" | "useless" | "late" | "busy";
 
 /** Returns how long a player may take nothing. */
 export const timeoutOf = (segmentMs: number): number =>
@@ -79,7 +87,7 @@ export class Participation {
 
   /** Gives the tree another chance after a discontinuity, which may be the end of an ad break. */
   changed(now: number): void {
-    if (this.unused !== "late") this.unused = undefined;
+    if (this.unused !== "late" && this.unused !== "busy") this.unused = undefined;
     this.#excused(now);
   }
 
@@ -93,6 +101,15 @@ export class Participation {
       this.#pause("late", now + this.#latePause);
       this.#latePause = Math.min(this.#latePause * 2, MAX_LATE_PAUSE);
     }
+  }
+
+  /**
+   * Records how long a request has waited for the tree, on a page whose timers are usually so late. Either alone does
+   * no harm. Each viewer has its own `tolerance` from 1 to 2, so that they do not all leave and return at once.
+   */
+  waited(now: number, ms: number, lag: number, tolerance: number): void {
+    if ((lag * ms) / this.segmentMs > BUSY_LAG * tolerance)
+      this.#pause("busy", now + BUSY_PAUSE * tolerance);
   }
 
   /** Keeps a viewer that receives no live stream, and whose buffer ends at this time, or ends that. */

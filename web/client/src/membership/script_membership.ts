@@ -5,7 +5,7 @@
  * player or its channel, or not see its requests.
  */
 import type { Admission } from "./admission.js";
-import { NOT_NEEDED, WATERMARKED, obstacleOf } from "./obstacle.js";
+import { BUSY, NOT_NEEDED, WATERMARKED, obstacleOf } from "./obstacle.js";
 import type { Participation } from "./participation.js";
 import { Presence } from "./presence.js";
 import type { Consent } from "../options.js";
@@ -134,6 +134,7 @@ export class ScriptMembership {
 
 function whyUnused(scene: Scene, participation: Participation, now: number): Finding {
   if (participation.unused === "late") return TOO_LATE;
+  if (participation.unused === "busy") return { why: BUSY };
   if (scene.isPaused) return { why: "playback is paused" };
   if (isUnseen(participation, now))
     return {

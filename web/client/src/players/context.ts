@@ -45,8 +45,10 @@ export interface Context {
     Viewer,
     | "counters"
     | "descriptors"
+    | "isFetching"
     | "isUnmarked"
     | "isUnreadable"
+    | "lag"
     | "loaded"
     | "memoryBytes"
     | "readFrom"

@@ -18,6 +18,7 @@ import type { Match, Matcher } from "./matcher.js";
 import { piecesOf } from "./objects.js";
 import {
   hurries,
+  isDue,
   isLate,
   isOverdue,
   isPart,
@@ -126,7 +127,7 @@ export class Delivery {
   /** Waits for the descriptor that follows the `newest`. */
   #describe(patience: Patience, newest: Descriptor | undefined): "cdn" | undefined {
     if (!newest || !this.source.flows() || hurries(patience, newest)) return "cdn";
-    return this.#wait(patience, newest);
+    return isDue(patience, newest) ? "cdn" : this.#wait(patience, newest);
   }
 
   #wait(patience: Patience, object: Descriptor): "cdn" | undefined {
@@ -147,7 +148,8 @@ export class Delivery {
     const isHeld = loaded === piece.length;
     const mayCome =
       isHeld || (this.source.flows() && !this.#isRefused && !viewer.isUnreadable(piece.key));
-    if (piece.isUnread || !mayCome) return false;
+    const isQuicker = !isHeld && isDue(patience, piece) && !viewer.isFetching(piece.key);
+    if (piece.isUnread || !mayCome || isQuicker) return false;
     if (!isNew) return now - state.movedAt < watchdog(patience, piece);
     state.wantedAt = now;
     // The silence may have begun before the player asked.
@@ -168,7 +170,9 @@ export class Delivery {
     const state = this.#piece;
     const samples = this.#samples;
     const isHeld = state.loaded === piece.length;
-    if (isHeld && samples && !samples.bytes) return this.#wait(patience, piece);
+    // On a busy page, a download would begin anew what the samples have nearly done.
+    if (isHeld && samples && !samples.bytes)
+      return isDue(patience, piece) ? undefined : this.#wait(patience, piece);
     const silence = (this.#longestSilence = Math.max(this.#longestSilence, now - state.movedAt));
     // A fast beginning from memory would hide a collapsed connection from the player.
     const sendsEarly =

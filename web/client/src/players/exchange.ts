@@ -36,6 +36,10 @@ export interface Exchange {
 export const bufferOf = ({ neededAt }: Exchange, now: number): number =>
   Math.max(0, neededAt - now);
 
+/** How long the player can wait without taking that for a slow connection. */
+export const spareOf = (exchange: Exchange, now: number): number =>
+  exchange.request.isTimeReported ? bufferOf(exchange, now) : 0;
+
 /** Whether the player may not have begun to play, and the CDN can help it. */
 export const isStarting = (exchange: Exchange, { now, admission }: Context): boolean =>
   bufferOf(exchange, now) < STARTING_BUFFER && !admission.sparesCdn;

@@ -7,10 +7,11 @@
  * ```
  */
 import { JOINING } from "../constants/proxy/jobs/hold.js";
+import { STARTING_BUFFER } from "../constants/proxy/time_shift.js";
 import { placeOfUrl } from "../media/place.js";
 import type { MasterTrack } from "../media/statement.js";
 import type { Context } from "./context.js";
-import { bufferOf, isStarting, type Exchange } from "./exchange.js";
+import { bufferOf, isStarting, spareOf, type Exchange } from "./exchange.js";
 import type { Requested } from "./matcher.js";
 import type { Reception } from "./reception.js";
 import { isEarly } from "./time_shift.js";
@@ -23,16 +24,26 @@ export class Hold {
   /** The counters of the last relay engine that has had the master header. Each session has a new one. */
   masterOf: object | undefined;
   #wasInVain = false;
+  /** When the first request could have waited for the viewer to join. */
+  #firstAt: number | undefined;
 
   constructor(private readonly context: Context) {}
 
-  /** Whether a new request should be held. It has no track if that is not known yet. */
-  awaits(reception: Reception, track: MasterTrack | undefined): boolean {
-    const { viewer, admission } = this.context;
+  /**
+   * Whether a new request should be held. It has no track if that is not known yet. The player can wait for
+   * `spareMs` without taking that for a slow connection.
+   */
+  awaits(reception: Reception, track: MasterTrack | undefined, spareMs: number): boolean {
+    const { now, viewer, admission } = this.context;
     if (reception.sharesShifted) return !!track || reception.demand.tracks.length === 0;
     if (this.#wasInVain || !viewer.counters) return false;
-    if (!track) return admission.isNewcomer;
-    return admission.sparesCdn && reception.flows(track) && !this.begun.has(track.index);
+    const isJoining =
+      this.begun.size === 0 &&
+      spareMs >= STARTING_BUFFER &&
+      now < (this.#firstAt ??= now) + JOINING;
+    if (!track) return admission.isNewcomer || (isJoining && this.masterOf !== viewer.counters);
+    const waits = admission.sparesCdn || isJoining;
+    return waits && reception.flows(track) && !this.begun.has(track.index);
   }
 
   /** Returns whether a request is held on. */
@@ -41,16 +52,16 @@ export class Hold {
     const waited = this.context.now - beganAt;
     const waits = reception.sharesShifted
       ? this.#seek(reception, exchange, segmentMs)
-      : this.#join(reception, track, waited);
+      : this.#join(reception, exchange, waited);
     // A search that has just ended has yet to be followed.
     const isUnknown =
       !track && reception.tracks.master && (rendition ?? (waited > 0 && !reception.isSearching));
     return waits && !isUnknown;
   }
 
-  #join(reception: Reception, track: MasterTrack | undefined, waited: number): boolean {
+  #join(reception: Reception, exchange: Exchange, waited: number): boolean {
     this.#wasInVain ||= waited > JOINING;
-    return this.awaits(reception, track);
+    return this.awaits(reception, exchange.track, spareOf(exchange, this.context.now));
   }
 
   /** Takes the relay engine to a request behind live. Returns whether that goes on waiting. */

@@ -55,19 +55,19 @@ interface Viewing {
 
 export class Meter {
   private playback = new Playback();
-  private element: HTMLMediaElement | undefined;
+  #element: HTMLMediaElement | undefined;
   private viewing: Viewing | undefined;
   /** The state at the end of the last viewing. */
-  private last: PlayerState | undefined;
-  private waiting: { readonly measurement: Measurement; readonly at: number }[] = [];
-  private timer: ReturnType<typeof setTimeout> | undefined;
+  #last: PlayerState | undefined;
+  #waiting: { readonly measurement: Measurement; readonly at: number }[] = [];
+  #timer: ReturnType<typeof setTimeout> | undefined;
   /** Made with the first call, because a server may render the page without a browser. */
-  private device: Device | undefined;
-  private readonly tokens: Tokens;
-  private token: string | undefined;
+  #device: Device | undefined;
+  readonly #tokens: Tokens;
+  #token: string | undefined;
   /** Counts the failed calls, and so selects the node. */
-  private turn: number;
-  private isClosed = false;
+  #turn: number;
+  #isClosed = false;
 
   constructor(
     private readonly options: Pick<EspalierOptions, "endpoints" | "channel" | "token">,
@@ -75,48 +75,48 @@ export class Meter {
     private readonly player: string,
     private readonly state: () => PlayerState,
   ) {
-    this.tokens = new Tokens(options.token);
-    this.turn = Math.floor(Math.random() * options.endpoints.length);
+    this.#tokens = new Tokens(options.token);
+    this.#turn = Math.floor(Math.random() * options.endpoints.length);
     if (typeof addEventListener !== "function") return;
-    addEventListener("pagehide", this.end);
-    addEventListener("pageshow", this.begin);
+    addEventListener("pagehide", this.#end);
+    addEventListener("pageshow", this.#begin);
   }
 
   /** Sets the element on which the channel plays. */
   follow(element: HTMLMediaElement | undefined): void {
-    if (element === this.element || this.isClosed) return;
-    this.element?.removeEventListener("play", this.begin);
-    element?.addEventListener("play", this.begin);
-    this.element = element;
-    this.begin();
+    if (element === this.#element || this.#isClosed) return;
+    this.#element?.removeEventListener("play", this.#begin);
+    element?.addEventListener("play", this.#begin);
+    this.#element = element;
+    this.#begin();
   }
 
-  private readonly begin = (): void => {
-    this.playback.follow(this.element);
+  readonly #begin = (): void => {
+    this.playback.follow(this.#element);
     this.playback.update();
     if (this.viewing || !this.playback.hasBegun) return;
-    this.viewing = { began: performance.now(), first: this.last, before: undefined };
-    this.timer = setTimeout(() => {
-      this.timer = setTimeout(this.tick, MINUTE_MS - FIRST_CALL_MS);
-      void this.findNode();
+    this.viewing = { began: performance.now(), first: this.#last, before: undefined };
+    this.#timer = setTimeout(() => {
+      this.#timer = setTimeout(this.#tick, MINUTE_MS - FIRST_CALL_MS);
+      void this.#findNode();
     }, FIRST_CALL_MS);
   };
 
-  private readonly tick = (): void => {
-    this.timer = setTimeout(this.tick, MINUTE_MS);
-    if (this.measure(false)) void this.findNode();
+  readonly #tick = (): void => {
+    this.#timer = setTimeout(this.#tick, MINUTE_MS);
+    if (this.#measure(false)) void this.#findNode();
   };
 
-  private readonly end = (): void => {
-    clearTimeout(this.timer);
+  readonly #end = (): void => {
+    clearTimeout(this.#timer);
     // A page that is being closed has time for one call.
-    if (this.measure(true)) void this.send();
+    if (this.#measure(true)) void this.#send();
     this.playback.follow(undefined);
     [this.playback, this.viewing] = [new Playback(), undefined];
   };
 
   /** Adds a measurement, unless nothing has happened in its minute. */
-  private measure(last: boolean): boolean {
+  #measure(last: boolean): boolean {
     const { viewing, playback, viewer } = this;
     if (!viewing) return false;
     playback.update();
@@ -136,7 +136,7 @@ export class Meter {
       shiftedBytesFromPeers: bytes("shiftedFromPeers"),
     };
     const { before } = viewing;
-    [viewing.before, this.last] = [after, state];
+    [viewing.before, this.#last] = [after, state];
     const names = Object.keys(after) as (keyof PlaybackTotals)[];
     if (!last && names.every((name) => name === "ageMs" || after[name] === before?.[name]))
       return false;
@@ -150,36 +150,36 @@ export class Meter {
       downloadBps: whole(state.download),
       uploadBps: whole(tree?.children.length ? tree.uploadBps : 0),
     };
-    this.waiting = [...this.waiting.slice(1 - MAX_WAITING), { measurement, at }];
+    this.#waiting = [...this.#waiting.slice(1 - MAX_WAITING), { measurement, at }];
     return true;
   }
 
-  private get endpoint(): string {
+  get #endpoint(): string {
     const { endpoints } = this.options;
-    return endpoints[this.turn % endpoints.length] ?? "";
+    return endpoints[this.#turn % endpoints.length] ?? "";
   }
 
   /** Sends what waits to the first node that answers. */
-  private async findNode(): Promise<void> {
-    for (let left = this.options.endpoints.length; left > 0; left--, this.turn++) {
+  async #findNode(): Promise<void> {
+    for (let left = this.options.endpoints.length; left > 0; left--, this.#turn++) {
       const signal = timeout(ANSWER_MS);
-      const asked = call(this.endpoint, MeasurementService.measure, {}, { signal });
-      if (await asked.catch(() => undefined)) return this.send();
+      const asked = call(this.#endpoint, MeasurementService.measure, {}, { signal });
+      if (await asked.catch(() => undefined)) return this.#send();
     }
   }
 
-  private async send(): Promise<void> {
+  async #send(): Promise<void> {
     const { viewer, player, options } = this;
     try {
       const client = clientKind(navigator.userAgent);
-      const profile = profileToWire((this.device ??= new Device(() => undefined)).profile);
-      const token = (this.token ??= await this.tokens.next());
-      const measurements = this.waiting.splice(0).map(({ measurement, at }) => ({
+      const profile = profileToWire((this.#device ??= new Device(() => undefined)).profile);
+      const token = (this.#token ??= await this.#tokens.next());
+      const measurements = this.#waiting.splice(0).map(({ measurement, at }) => ({
         ...measurement,
         agoMs: Math.round(performance.now() - at),
       }));
       const { recording, admitted } = await call(
-        this.endpoint,
+        this.#endpoint,
         MeasurementService.measure,
         { channel: options.channel, peer: viewer.peer, player, client, profile, measurements },
         { token, keepalive: true, signal: timeout(ANSWER_MS) },
@@ -190,19 +190,19 @@ export class Meter {
       this.close();
     } catch (error) {
       if (error instanceof CallError && error.status === Status.unauthenticated)
-        this.token = undefined;
+        this.#token = undefined;
     }
   }
 
   /** Sends the last measurement, and stops. */
   close(): void {
-    this.isClosed = true;
-    this.element?.removeEventListener("play", this.begin);
-    this.end();
-    this.device?.close();
+    this.#isClosed = true;
+    this.#element?.removeEventListener("play", this.#begin);
+    this.#end();
+    this.#device?.close();
     if (typeof removeEventListener !== "function") return;
-    removeEventListener("pagehide", this.end);
-    removeEventListener("pageshow", this.begin);
+    removeEventListener("pagehide", this.#end);
+    removeEventListener("pageshow", this.#begin);
   }
 }
 

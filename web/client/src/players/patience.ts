@@ -34,6 +34,8 @@ export interface Patience {
   readonly isShifted: boolean;
   /** Whether the player does not take a wait for a slow connection. */
   readonly hidesWait: boolean;
+  /** How late the page's timers have lately been at most. */
+  readonly lag: number;
 }
 
 /** Returns how long the tree may still take for an object like this one. */
@@ -46,6 +48,14 @@ export function timeLeft(patience: Patience, object: Descriptor, waited: number)
   return Math.min(bufferMs - fromCdn - RESERVE, most - waited);
 }
 
+/** Returns how long a busy page waits for its turns: at a request, at its response, and twice in the player. */
+const turnsOf = ({ lag, sparesCdn }: Patience, object: Descriptor): number =>
+  sparesCdn || isPart(object) ? 0 : lag * 4;
+
+/** Whether a busy page must begin its own download now, because the relay engine has not. */
+export const isDue = (patience: Patience, object: Descriptor): boolean =>
+  turnsOf(patience, object) > Math.max(RESERVE, patience.bufferMs - RESERVE);
+
 /** Returns the deadline for the relay engine. */
 export function within(patience: Patience, object: Descriptor, waited: number): number {
   const { rate, bufferMs, sparesCdn, isShifted } = patience;
@@ -53,7 +63,8 @@ export function within(patience: Patience, object: Descriptor, waited: number): 
   // The engine allows for the time that the CDN needs, and finishes half a segment early to protect the
   // buffer. Neither may shorten a wait that is limited only for the sake of the player's estimate.
   const margin = rate.timeFor(object) + Math.max(RESERVE, object.durationMs / 2);
-  return Math.min(bufferMs, timeLeft(patience, object, waited) + margin);
+  const needed = Math.max(0, bufferMs - turnsOf(patience, object));
+  return Math.min(needed, timeLeft(patience, object, waited) + margin);
 }
 
 /** Returns how long the relay engine may make no progress with an object. */

@@ -16,7 +16,7 @@ import { Participation } from "../membership/participation.js";
 import type { Command, Context, PlayerRequest } from "./context.js";
 import { Delivery, type Outcome } from "./delivery.js";
 import { abandonsAt, type Progress } from "./downlink.js";
-import { bufferOf, isStarting, type Exchange } from "./exchange.js";
+import { bufferOf, isStarting, spareOf, type Exchange } from "./exchange.js";
 import { Hold } from "./hold.js";
 import { Matcher, type Evidence, type Requested } from "./matcher.js";
 import { Rate } from "./rate.js";
@@ -86,7 +86,12 @@ export class ProxyEngine {
   #hasNewMaster = false;
   #recent: [url: string, rendition: Rendition | undefined][] = [];
 
-  constructor(viewer: Context["viewer"], admission: Context["admission"]) {
+  /** See {@link Participation.waited} for `tolerance`. */
+  constructor(
+    viewer: Context["viewer"],
+    admission: Context["admission"],
+    private readonly tolerance = 1,
+  ) {
     this.#context = { now: 0, commands: [], viewer, admission };
     this.#hold = new Hold(this.#context);
     this.reception = this.#newReception();
@@ -155,8 +160,8 @@ export class ProxyEngine {
   }
 
   /** Whether a request with this result of {@link requested} should be held. */
-  awaits(track: MasterTrack | undefined): boolean {
-    return this.#hold.awaits(this.reception, track);
+  awaits(track: MasterTrack | undefined, spareMs = 0): boolean {
+    return this.#hold.awaits(this.reception, track, spareMs);
   }
 
   /** Returns the bandwidth that the player should assume, if it should give a request up for its lowest rendition. */
@@ -341,7 +346,7 @@ export class ProxyEngine {
     };
     this.#exchanges.set(request, exchange);
     this.#open.add(exchange);
-    if (track && !this.awaits(track)) this.#deliver(exchange, track);
+    if (track && !this.awaits(track, spareOf(exchange, now))) this.#deliver(exchange, track);
   }
 
   /** Lets the CDN answer a witness, as it does the requests of a starting player. */
@@ -400,7 +405,7 @@ export class ProxyEngine {
   }
 
   #step(exchange: Exchange): void {
-    const { now, admission } = this.#context;
+    const { now, admission, viewer } = this.#context;
     const { request, track, delivery } = exchange;
     if (!track || !delivery || delivery.outcome) return;
     const { sparesCdn } = admission;
@@ -414,12 +419,15 @@ export class ProxyEngine {
       rate: this.#rate,
       bufferMs: bufferOf(exchange, now),
       hidesWait: !!request.isTimeReported,
+      lag: viewer.lag.worst,
     }));
     if (!outcome) {
       if (sparesCdn && delivery.match.verdict === "serve") this.participation.begin(now);
       return;
     }
     this.#learn(exchange, track, delivery, outcome);
+    if (!sparesCdn && !isShifted)
+      this.participation.waited(now, now - exchange.beganAt, viewer.lag.usual, this.tolerance);
     const { sent, tail, match } = delivery;
     // Only the rest of a late segment is fetched, because the connection has no room for bytes twice.
     if (outcome === "late" && sent > 0)

@@ -84,7 +84,7 @@ export class Supply {
     });
     this.viewer.followPlayer();
     this.admission = new AdmissionClient(this.viewer, { ...options, ...harmless(options) });
-    this.proxy = new ProxyEngine(this.viewer, this.admission);
+    this.proxy = new ProxyEngine(this.viewer, this.admission, 1 + Math.random());
     this.#tendSoon();
   }
 

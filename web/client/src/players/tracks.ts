@@ -36,7 +36,7 @@ export class Tracks {
     private readonly urls: Urls,
   ) {}
 
-  private descriptors(index: number): readonly Descriptor[] {
+  #descriptors(index: number): readonly Descriptor[] {
     return this.context.viewer.descriptors(index);
   }
 
@@ -45,13 +45,13 @@ export class Tracks {
   }
 
   get hasParts(): boolean {
-    return this.all.some(({ index }) => this.descriptors(index + PARTS).length > 0);
+    return this.all.some(({ index }) => this.#descriptors(index + PARTS).length > 0);
   }
 
   /** Returns a track's descriptors: those of its whole segments, or else of its parts. */
   objects({ index }: MasterTrack): readonly Descriptor[] {
-    const whole = this.descriptors(index);
-    return whole.length > 0 ? whole : this.descriptors(index + PARTS);
+    const whole = this.#descriptors(index);
+    return whole.length > 0 ? whole : this.#descriptors(index + PARTS);
   }
 
   /** Returns a descriptor at a request's place. That is no proof that the request means it. */
@@ -118,7 +118,7 @@ export class Tracks {
 
   #examples(track: MasterTrack): string[][] {
     const { name, index } = track;
-    const newest = [index, index + PARTS].flatMap((one) => this.descriptors(one).slice(-64));
+    const newest = [index, index + PARTS].flatMap((one) => this.#descriptors(one).slice(-64));
     const signed = ["segment", "part"].map((kind) =>
       newest.flatMap(({ key, uri }) => (key.kind === kind ? uri : [])).slice(-EXAMPLES),
     );

@@ -20,9 +20,9 @@ export class Connection {
   isOpen = false;
   private data: RTCDataChannel | undefined;
   private ping: RTCDataChannel | undefined;
-  private rtc: RTCPeerConnection | undefined;
-  private readonly candidates: string[] = [];
-  private readonly timer = setTimeout(() => {
+  #rtc: RTCPeerConnection | undefined;
+  readonly #candidates: string[] = [];
+  readonly #timer = setTimeout(() => {
     this.owner?.ended("lost", "it did not open in time");
   }, OPEN_TIMEOUT);
 
@@ -33,12 +33,12 @@ export class Connection {
     offer: string | undefined,
     private owner: Owner | undefined,
   ) {
-    this.guard(this.#negotiate(iceServers, offer));
+    this.#guard(this.#negotiate(iceServers, offer));
   }
 
   /** Fails if the browser has no WebRTC or forbids it. */
   async #negotiate(iceServers: RTCIceServer[], offer: string | undefined): Promise<void> {
-    const rtc = (this.rtc = new RTCPeerConnection({ iceServers }));
+    const rtc = (this.#rtc = new RTCPeerConnection({ iceServers }));
     const offers = offer === undefined;
     this.#openChannels(rtc, offers);
     rtc.onconnectionstatechange = (): void => {
@@ -47,7 +47,7 @@ export class Connection {
     };
     rtc.onicecandidate = ({ candidate }): void =>
       this.owner?.signal("candidate", candidate ? JSON.stringify(candidate) : "");
-    if (!offers) await this.describe("offer", offer);
+    if (!offers) await this.#describe("offer", offer);
     await rtc.setLocalDescription(await (offers ? rtc.createOffer() : rtc.createAnswer()));
     this.owner?.signal(offers ? "offerSdp" : "answerSdp", rtc.localDescription?.sdp ?? "");
   }
@@ -74,7 +74,7 @@ export class Connection {
         if (offers || !hasHeard) data.send(new Uint8Array());
         if (!offers && !hasHeard) return;
         this.isOpen = true;
-        clearTimeout(this.timer);
+        clearTimeout(this.#timer);
         this.owner?.opened();
       }
       if (this.isOpen) for (const bytes of early.splice(0)) this.owner?.message(bytes);
@@ -95,29 +95,29 @@ export class Connection {
     data.onclose = (): void => this.owner?.ended("closed", "its channel closed");
   }
 
-  private guard(work: Promise<void>): void {
+  #guard(work: Promise<void>): void {
     work.catch((error: unknown) => {
       this.owner?.ended("lost", error instanceof Error ? error.message : "negotiation failed");
     });
   }
 
-  private async describe(type: RTCSdpType, sdp: string): Promise<void> {
-    await this.rtc?.setRemoteDescription({ type, sdp });
-    for (const candidate of this.candidates.splice(0)) this.onCandidate(candidate);
+  async #describe(type: RTCSdpType, sdp: string): Promise<void> {
+    await this.#rtc?.setRemoteDescription({ type, sdp });
+    for (const candidate of this.#candidates.splice(0)) this.onCandidate(candidate);
   }
 
   onAnswer(sdp: string): void {
-    this.guard(this.describe("answer", sdp));
+    this.#guard(this.#describe("answer", sdp));
   }
 
   onCandidate(text: string): void {
-    if (!this.rtc?.remoteDescription) {
-      if (this.candidates.length < MAX_WAITING) this.candidates.push(text);
+    if (!this.#rtc?.remoteDescription) {
+      if (this.#candidates.length < MAX_WAITING) this.#candidates.push(text);
       return;
     }
     try {
       // A single invalid or unusable candidate does no harm.
-      this.rtc.addIceCandidate(JSON.parse(text) as RTCIceCandidateInit).catch(() => undefined);
+      this.#rtc.addIceCandidate(JSON.parse(text) as RTCIceCandidateInit).catch(() => undefined);
     } catch {
       return;
     }
@@ -147,7 +147,7 @@ export class Connection {
 
   close(): void {
     this.owner = undefined;
-    clearTimeout(this.timer);
-    this.rtc?.close();
+    clearTimeout(this.#timer);
+    this.#rtc?.close();
   }
 }

@@ -35,50 +35,50 @@ interface Known {
 const MOBILE = /Android|Mobile/;
 
 export class Device {
-  private readonly known = navigator as Navigator & Known;
-  private battery: Battery | undefined;
-  private nat = NatClass.UNSPECIFIED;
-  private observations = 0;
-  private readonly closed = new AbortController();
-  private told = JSON.stringify(this.profile);
+  readonly #known = navigator as Navigator & Known;
+  #battery: Battery | undefined;
+  #nat = NatClass.UNSPECIFIED;
+  #observations = 0;
+  readonly #closed = new AbortController();
+  #told = JSON.stringify(this.profile);
 
   /** `changed` is called whenever the {@link profile} has changed. */
   constructor(private readonly changed: () => void) {
-    this.follow(this.known.connection, "change");
-    this.follow(globalThis.document, "visibilitychange");
-    this.known
+    this.#follow(this.#known.connection, "change");
+    this.#follow(globalThis.document, "visibilitychange");
+    this.#known
       .getBattery?.()
       .then((battery) => {
-        this.battery = battery;
-        this.follow(battery, "chargingchange");
-        this.follow(battery, "levelchange");
-        this.tell();
+        this.#battery = battery;
+        this.#follow(battery, "chargingchange");
+        this.#follow(battery, "levelchange");
+        this.#tell();
       })
       .catch(() => undefined);
   }
 
-  private follow(target: EventTarget | undefined, type: string): void {
-    if (target) listen(target, type, this.tell, this.closed.signal);
+  #follow(target: EventTarget | undefined, type: string): void {
+    if (target) listen(target, type, this.#tell, this.#closed.signal);
   }
 
-  private readonly tell = (): void => {
+  readonly #tell = (): void => {
     const profile = JSON.stringify(this.profile);
-    if (profile === this.told || this.closed.signal.aborted) return;
-    this.told = profile;
+    if (profile === this.#told || this.#closed.signal.aborted) return;
+    this.#told = profile;
     this.changed();
   };
 
   get profile(): Profile {
-    const { connection, userAgent } = this.known;
+    const { connection, userAgent } = this.#known;
     const isOnLan = connection?.type === "wifi" || connection?.type === "ethernet";
     const hasPower =
-      this.battery !== undefined && (this.battery.charging || this.battery.level > 0.5);
+      this.#battery !== undefined && (this.#battery.charging || this.#battery.level > 0.5);
     return {
-      mobile: MOBILE.test(userAgent) || isIos(this.known),
+      mobile: MOBILE.test(userAgent) || isIos(this.#known),
       metered: connection?.saveData === true || connection?.type === "cellular",
-      onBattery: this.battery?.charging === false,
+      onBattery: this.#battery?.charging === false,
       canSpare: isOnLan && hasPower && !document.hidden,
-      nat: this.nat,
+      nat: this.#nat,
       localIpv4,
     };
   }
@@ -88,19 +88,19 @@ export class Device {
    * for each session, because the network may have changed.
    */
   async observeLine(host: string, ports: readonly number[]): Promise<void> {
-    const turn = (this.observations += 1);
+    const turn = (this.#observations += 1);
     const take = (nat: NatClass): void => {
-      if (turn !== this.observations || this.closed.signal.aborted) return;
-      if (ports[1]) this.nat = nat;
-      this.tell();
+      if (turn !== this.#observations || this.#closed.signal.aborted) return;
+      if (ports[1]) this.#nat = nat;
+      this.#tell();
     };
     // The local address decides the site, and must not wait for a port that is silent.
-    setTimeout(this.tell, 1_000);
+    setTimeout(this.#tell, 1_000);
     const nat = await observeNat(host, ports, take).catch(() => NatClass.UNSPECIFIED);
-    take(nat === NatClass.UNSPECIFIED ? this.nat : nat);
+    take(nat === NatClass.UNSPECIFIED ? this.#nat : nat);
   }
 
   close(): void {
-    this.closed.abort();
+    this.#closed.abort();
   }
 }

@@ -4,6 +4,7 @@
  */
 import { reportUncaught } from "../compat/errors.js";
 import { DEAD_AFTER } from "../constants/core/liveness.js";
+import type { Lag } from "../engine/lag.js";
 import { LEAST_HOLD_BACK } from "../engine/timing.js";
 import { RelayEngine } from "../engine/relay_engine.js";
 import { sourceState } from "../engine/reports.js";
@@ -17,7 +18,7 @@ import {
   type Role,
 } from "../engine/types.js";
 import type { NodeMessage } from "../gen/espalier/v1/peer_pb.js";
-import { isPlayed, type ObjectKey } from "../media/object.js";
+import { isPlayed, sameKey, type ObjectKey } from "../media/object.js";
 import type { Place } from "../media/place.js";
 import type { Consent, EspalierOptions } from "../options.js";
 import type { Statistics } from "../statistics.js";
@@ -28,7 +29,6 @@ import { Feed } from "./feed.js";
 import { Fetcher } from "./fetcher.js";
 import { Links } from "./links.js";
 import { Media } from "./media.js";
-import type { RetryLimiter } from "./retry-limiter.js";
 import { Session, type Wanted } from "./session.js";
 import { FEED, Signatures } from "./signatures.js";
 import { assignmentEvent, commandToWire, welcomeEvent } from "./translate.js";
@@ -175,10 +175,6 @@ export class EngineShell {
     this.options.onSession?.(problem);
   }
 
-  get retryLimiter(): RetryLimiter {
-    return this.#fetcher.retryLimiter;
-  }
-
   #now(): number {
     return performance.now() - this.#started;
   }
@@ -187,7 +183,7 @@ export class EngineShell {
     if (this.#closed) return;
     this.#noticeSleep();
     this.media.refresh();
-    this.#engine.overload.isThrottled = this.#clock.isThrottled;
+    this.#engine.overload.lag.isThrottled = this.#clock.isThrottled;
     this.#engine.handle(event, this.#now());
     this.#drain();
   }
@@ -415,6 +411,10 @@ export class EngineShell {
     return this.#engine.links;
   }
 
+  get lag(): Lag {
+    return this.#engine.overload.lag;
+  }
+
   get counters(): Counters {
     return this.#engine.counters;
   }
@@ -427,6 +427,10 @@ export class EngineShell {
   playerWants(object: ObjectKey, within?: number): boolean {
     this.handle({ type: "player_wants", object, within });
     return this.#engine.ring.get(object) !== undefined;
+  }
+
+  isFetching(key: ObjectKey): boolean {
+    return [...this.#engine.fetches.values()].some(({ object }) => sameKey(object, key));
   }
 
   isUnreadable(key: ObjectKey): boolean {

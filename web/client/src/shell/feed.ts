@@ -10,7 +10,7 @@ import type { Session } from "./session.js";
 import { feedEvent } from "./translate.js";
 
 export class Feed {
-  private stop: AbortController | undefined;
+  #stop: AbortController | undefined;
   /** Set while the feed is to describe older segments. */
   timeShift: Pick<TimeShift, "places" | "viewer"> | undefined;
 
@@ -22,17 +22,17 @@ export class Feed {
   ) {}
 
   open(): void {
-    if (this.stop) return;
-    this.stop = new AbortController();
-    void this.run(this.stop.signal);
+    if (this.#stop) return;
+    this.#stop = new AbortController();
+    void this.#run(this.#stop.signal);
   }
 
   close(): void {
-    this.stop?.abort();
-    this.stop = undefined;
+    this.#stop?.abort();
+    this.#stop = undefined;
   }
 
-  private async run(signal: AbortSignal): Promise<void> {
+  async #run(signal: AbortSignal): Promise<void> {
     const backoff = new Backoff(200, 5_000);
     while (!isStopped(signal)) {
       const { endpoint, tokens } = this.session;

@@ -22,7 +22,7 @@ export class Fetcher {
   readonly #avoided = new Map<string, number>();
   /** The highest rate of a single request in bit/s, or 0 if no body was long enough. */
   fastestBps = 0;
-  private readonly running = new Map<number, AbortController>();
+  readonly #running = new Map<number, AbortController>();
   readonly retryLimiter = new RetryLimiter();
 
   constructor(
@@ -33,7 +33,7 @@ export class Fetcher {
 
   start(id: number, uri: string, range: ByteRange | undefined, object: ObjectKey): void {
     const abort = new AbortController();
-    this.running.set(id, abort);
+    this.#running.set(id, abort);
     void this.#run(id, uri, range, object, abort.signal);
   }
 
@@ -46,12 +46,12 @@ export class Fetcher {
   }
 
   cancel(id: number): void {
-    this.running.get(id)?.abort();
-    this.running.delete(id);
+    this.#running.get(id)?.abort();
+    this.#running.delete(id);
   }
 
   close(): void {
-    for (const id of [...this.running.keys()]) this.cancel(id);
+    for (const id of [...this.#running.keys()]) this.cancel(id);
   }
 
   async #run(
@@ -62,7 +62,7 @@ export class Fetcher {
     signal: AbortSignal,
   ): Promise<void> {
     const tell = (update: FetchUpdate) => {
-      if (this.running.has(id)) this.tell(id, update);
+      if (this.#running.has(id)) this.tell(id, update);
     };
     let read = 0;
     try {
@@ -89,7 +89,7 @@ export class Fetcher {
     } catch (error) {
       tell({ type: "failed", reason: error instanceof Error ? error.message : "request failed" });
     }
-    this.running.delete(id);
+    this.#running.delete(id);
   }
 
   /** Returns the URLs of an object in the order in which to try them. */

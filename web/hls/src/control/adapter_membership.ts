@@ -6,6 +6,7 @@
  */
 import type { Consent } from "@espalier/client";
 import {
+  BUSY,
   WATERMARKED,
   obstacleOf,
   type Admission,
@@ -48,6 +49,7 @@ export class AdapterMembership {
     this.#isWatermarked = isWatermarked;
     if (wasOfUse === (!isWatermarked && !unused)) return undefined;
     if (isWatermarked) return { why: WATERMARKED };
+    if (unused === "busy") return { why: BUSY };
     if (unused === "late")
       return { why: "the tree has its segments too late", counted: "too_late" };
     const counted = unused && "other_stream";

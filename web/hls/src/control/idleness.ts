@@ -1,5 +1,5 @@
 /** Decides what the state of hls.js means for a viewer's presence. Pure. */
-import { REACH_MS, type Idleness } from "@espalier/client/internal";
+import { REACH_MS, STARTING_BUFFER, TWICE_DIVISOR, type Idleness } from "@espalier/client/internal";
 
 /** The `readyState` of a media element that can play on. */
 export const HAVE_FUTURE_DATA = 3;
@@ -30,3 +30,10 @@ export function idlenessOf(
  */
 export const hasEnough = (isNewest: boolean, behind: number, readyState = 0): boolean =>
   behind * 1_000 > REACH_MS ? readyState >= HAVE_FUTURE_DATA : isNewest;
+
+/**
+ * Returns whether a player can wait for the tree before it has the newest segment: it has begun to play, and
+ * downloads a segment in a small share of its duration.
+ */
+export const isAhead = (bufferMs: number, load: number): boolean =>
+  bufferMs >= STARTING_BUFFER && load * TWICE_DIVISOR < 1;

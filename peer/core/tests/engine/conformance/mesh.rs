@@ -13,6 +13,7 @@ pub(super) fn all() -> Vec<Value> {
     let mut cases = vec![in_time(), pulled(), paused_cdn(), sought(true), sought(false)];
     cases.extend(["open", "seed", "closed", "no session", "no neighbour"].map(access));
     cases.extend([newcomer(), late_parent(Some(12_000)), relaying_parent()]);
+    cases.extend([true, false].map(new_supplier));
     cases
 }
 
@@ -111,6 +112,17 @@ fn late_parent(within: Option<u64>) -> Value {
     script.idle_with(PARENT, 6_000).done()
 }
 
+/// A supplier is assigned after six seconds, in which the timers were punctual or 100 ms late.
+fn new_supplier(lags: bool) -> Value {
+    let name = match lags {
+        true => "a viewer that lags links to a new supplier only when it has recovered",
+        false => "a punctual viewer links to a new supplier at once",
+    };
+    let mut script = Script::root(name, &[]);
+    script.idle_in_steps(6_000, if lags { 600 } else { 500 });
+    script.mesh(json!({ "suppliers": [id(SUPPLIER)] })).idle_in_steps(6_000, 500).done()
+}
+
 fn frames(case: &Value, peer: u64, kind: u8) -> Vec<u64> {
     times(case, &format!("frame {} {kind:02x}", id(peer)))
 }
@@ -132,6 +144,13 @@ fn only_a_neighbour_that_may_be_served_learns_of_chunks_and_gets_them() {
     assert_eq!(cases.each_ref().map(|it| frames(it, CHILD, 13).len()), [4, 0]);
     let data = format!("{} data", id(CHILD));
     assert_eq!(cases.map(|it| lines(&it, &data).is_empty()), [false, true]);
+}
+
+#[test]
+fn a_viewer_that_lags_opens_no_link_that_it_can_do_without() {
+    let connect = format!(" connect {}", id(SUPPLIER));
+    let [lagging, punctual] = [true, false].map(|it| times(&new_supplier(it), &connect)[0]);
+    assert!(lagging > punctual + 500, "{lagging}, {punctual}");
 }
 
 #[test]

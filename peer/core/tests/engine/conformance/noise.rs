@@ -22,7 +22,7 @@ pub(super) fn late_pings(idle_wait: u64) -> Value {
     script.subscribed(CHILD, Some((2, 0)), 0, 1);
     for _ in 0..8 {
         pong(&mut script, CHILD, 25);
-        script.idle(100).received(&[CHILD]);
+        script.idle_in_steps(100, 10).received(&[CHILD]);
     }
     let mut case = script.done();
     case["unlimited"] = true.into();

@@ -292,11 +292,7 @@ fn the_cases_show_the_rule() {
         (late_player(), &requests, vec![350]),
         (new_parent(), " fetch ", vec![10, 5_200]),
         (forwarding_child(), &subscribes, vec![100, 1_220]),
-        (
-            forwarding_child(),
-            &format!("{} data", id(SECOND)),
-            vec![1_270, 1_320, 1_370, 1_420, 1_470],
-        ),
+        (forwarding_child(), &format!("{} data", id(SECOND)), vec![1_270, 1_320, 1_370]),
         (silent_request(true), "cancel_fetch", vec![]),
         (silent_request(false), "cancel_fetch", vec![1_550]),
         (skipped(), "evicted", vec![7_250]),

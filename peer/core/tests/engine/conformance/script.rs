@@ -153,8 +153,13 @@ impl Script {
 
     /// Lets time pass in steps of 50 ms.
     pub(super) fn idle(&mut self, ms: u64) -> &mut Self {
-        for _ in 0..ms / 50 {
-            self.wait(50).step(json!({ "type": "timeout" }));
+        self.idle_in_steps(ms, 50)
+    }
+
+    /// The engine takes a step that ends after its timeout for lag.
+    pub(super) fn idle_in_steps(&mut self, ms: u64, step: u64) -> &mut Self {
+        for _ in 0..ms / step {
+            self.wait(step).step(json!({ "type": "timeout" }));
         }
         self
     }

@@ -34,7 +34,7 @@ pub(super) fn claimed_upload() -> Value {
     script.feed("opened").said("master").said("header").said("s1").said("s2").feed("caught_up");
     script.answer(1, segment(2), LENGTH);
     for sequence in UNREAD {
-        script.wait(2_000).said(&format!("unread{sequence}"));
+        script.idle_in_steps(2_000, 500).said(&format!("unread{sequence}"));
     }
     script.has_figures = true;
     let mut case = script.done();

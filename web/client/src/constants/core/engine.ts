@@ -1,10 +1,13 @@
 // Generated from peer/core/src/engine/mod.rs. Durations are in ms.
 // ESPALIER_GENERATE=write cargo nextest run -p xtask constants
 
-/** The interval between ticks while objects are being received. */
+/** There are so many ticks in the time that the most urgent object has to spare. */
+export const TICKS_IN_SPARE = 16;
+
+/** The shortest interval between ticks. */
 export const BUSY_TICK = 50;
 
-/** The interval between ticks otherwise. */
+/** The longest one. */
 export const IDLE_TICK = 500;
 
 /**

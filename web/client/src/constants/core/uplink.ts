@@ -60,7 +60,7 @@ export const REPORTED_OVER = 5000;
 export const CARRIED_OVER = 3000;
 
 /** How long a message occupies the uplink at most. Other traffic of the household waits as long. */
-export const LONGEST_MESSAGE = 20;
+export const LONGEST_MESSAGE = 30;
 
 /** The largest number of messages for a chunk. */
 export const MOST_FRAGMENTS = 8;
