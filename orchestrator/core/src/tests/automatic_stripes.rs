@@ -86,14 +86,16 @@ fn viewers_with_narrow_uplinks_get_two_stripes_and_shallow_trees() {
 }
 
 #[test]
-fn the_typical_uplink_decides() {
+fn the_typical_one_of_the_needed_uplinks_decides() {
     let fast = 100 * MBIT;
     let mut mixed = [NARROW; 12];
     mixed[..5].fill(fast);
+    let mut narrow = [NARROW; 12];
+    narrow[0] = WIDE;
     let mut wide = [WIDE; 12];
     wide[..5].fill(MBIT);
     for (uploads, expected) in
-        [([WIDE; 12], 1), (wide, 1), (mixed, 2), ([2 * MBIT; 12], 4), ([0; 12], 1)]
+        [([WIDE; 12], 1), (wide, 1), (mixed, 1), (narrow, 2), ([2 * MBIT; 12], 4), ([0; 12], 1)]
     {
         let mut world = viewers(draft(None), &uploads, 0);
         world.run(60);

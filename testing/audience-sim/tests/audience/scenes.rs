@@ -187,8 +187,9 @@ fn a_child_can_take_its_parents_position() {
 
 #[test]
 fn viewers_behind_symmetric_nats_are_fed_over_ipv6() {
-    // One outage can decide the stalls of a single seed.
-    let [without, with] = ["homes", "ipv6"].map(|scene| compare(scene, 3).0.offload());
+    // One outage can decide the stalls of a single seed, so several are summed.
+    let with = compare("ipv6", 6).0.offload();
+    let without = scene("homes").run_all(&(1..7), Delivery::Espalier).offload();
     assert!(with > without + 3.0, "{with}, {without}");
 }
 
