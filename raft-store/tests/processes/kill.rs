@@ -2,13 +2,13 @@
 //! lost.
 //!
 //! The child process reports on its standard output what was acknowledged. It also reports
-//! truncations and purges before they take effect. The parent process kills it at a random time,
-//! opens the store and compares.
+//! truncations and purges before they take effect. The parent process kills it after a random number
+//! of reports, so that a slow disk tests as much as a fast one. Then it opens the store and compares.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use espalier_raft_store::Store;
 use libtest_mimic::{Failed, Trial};
@@ -54,7 +54,8 @@ fn a_hundred_kills() -> Result<(), String> {
     let mut expected = Expected::default();
     let mut random = SmallRng::seed_from_u64(0x6b69_6c6c);
     for round in 1..=ROUNDS {
-        let lines = run_and_kill(dir.path(), round, random.random_range(0..60))?;
+        let delay = Duration::from_micros(random.random_range(0..2_000));
+        let lines = run_and_kill(dir.path(), round, random.random_range(1..60), delay)?;
         lines.iter().for_each(|line| expected.record(line));
         runtime
             .block_on(expected.check(dir.path()))
@@ -68,9 +69,14 @@ fn a_hundred_kills() -> Result<(), String> {
     Ok(())
 }
 
-/// Runs a child process and kills it `after_ms` milliseconds after it has opened the store. Returns
-/// the complete lines of its output.
-fn run_and_kill(dir: &Path, round: u64, after_ms: u64) -> Result<Vec<String>, String> {
+/// Runs a child process and kills it `delay` after so many `reports`, the first of which says that it
+/// has opened the store. Returns the complete lines of its output.
+fn run_and_kill(
+    dir: &Path,
+    round: u64,
+    reports: usize,
+    delay: Duration,
+) -> Result<Vec<String>, String> {
     let mut child = Command::new(std::env::current_exe().map_err(|error| error.to_string())?)
         .arg(CHILD)
         .arg(dir)
@@ -80,16 +86,13 @@ fn run_and_kill(dir: &Path, round: u64, after_ms: u64) -> Result<Vec<String>, St
         .map_err(|error| error.to_string())?;
     let mut out = BufReader::new(child.stdout.take().expect("piped"));
     let mut lines = Vec::new();
-    let mut deadline: Option<Instant> = None;
     let mut line = String::new();
     while out.read_line(&mut line).map_err(|error| error.to_string())? > 0 {
         let whole = line.ends_with('\n');
         lines.extend(whole.then(|| line.trim_end().to_owned()));
         line.clear();
-        let deadline =
-            *deadline.get_or_insert_with(|| Instant::now() + Duration::from_millis(after_ms));
-        if Instant::now() >= deadline {
-            // The loop may call this again after the child has died, which is not an error.
+        if whole && lines.len() == reports {
+            std::thread::sleep(delay);
             child.kill().map_err(|error| error.to_string())?;
         }
     }
