@@ -135,6 +135,9 @@ impl ProxyEngine {
         self.state.store = Some(Store::new(self.state.now));
         self.reception = (role != PeerRole::Relay).then(|| Reception::new(&self.state));
         self.check = Some(CdnCheck::default());
+        if let Some(measured) = self.state.player.measured.clone() {
+            self.state.tell(measured);
+        }
         self.state.player.presence.participation.begin(self.state.now);
     }
 

@@ -78,6 +78,8 @@ pub(crate) struct Player {
     pub(crate) requests: u64,
     /// The buffer that an app has reported, and when.
     pub(crate) buffer: Option<(Duration, Duration)>,
+    /// Its last download. Without that, a new relay engine would take the CDN for slow, and ask it too early.
+    pub(crate) measured: Option<relay::Event>,
     pub(crate) shift: TimeShift,
     /// Whether a player was ever sent to a server for want of its credentials.
     pub(crate) was_referred: bool,

@@ -7,7 +7,7 @@
  */
 import { TOO_OLD, isTooOld } from "./compat/baseline.js";
 import type { Lag } from "./engine/lag.js";
-import { noCounts, type Counters } from "./engine/types.js";
+import { noCounts, type Counters, type Event } from "./engine/types.js";
 import type { Espalier } from "./espalier.js";
 import type { ObjectKey } from "./media/object.js";
 import type { Place } from "./media/place.js";
@@ -30,6 +30,8 @@ export class Viewer implements Espalier {
   private isClosed = false;
   private isAttached = false;
   private hasPlayer = false;
+  /** The player's last download. Without it, a new relay engine would take the CDN for slow, and ask it too early. */
+  private measured: Event | undefined;
   /** Whether the page was told that the viewer has joined, and not yet that it has left. */
   private hasJoined = false;
   /** The counters of the sessions that have ended. */
@@ -76,6 +78,7 @@ export class Viewer implements Espalier {
         findings: () => this.findings,
       });
     if (this.hasPlayer) this.followPlayer();
+    if (this.measured) this.running?.handle(this.measured);
   }
 
   /**
@@ -175,7 +178,8 @@ export class Viewer implements Espalier {
 
   /** Reports the player's own download of a segment: its bytes, and the ms before and after the head. */
   playerMeasured(length: number, latency: number, transfer: number): void {
-    this.running?.handle({ type: "player_measured", length, latency, transfer });
+    this.measured = { type: "player_measured", length, latency, transfer };
+    this.running?.handle(this.measured);
   }
 
   /** The most media that the viewer keeps for a player that is behind live. */

@@ -43,6 +43,22 @@ test("after a callback has closed the viewer, nothing more is opened", () => {
   expect(vi.getTimerCount()).toBeLessThanOrEqual(timers);
 });
 
+test("each session's relay engine learns how fast the player's last download was", () => {
+  const handle = vi.spyOn(RelayEngine.prototype, "handle");
+  const viewer = new Viewer({ ...options, consent: "off" });
+  viewer.playerMeasured(100_000, 30, 90);
+  viewer.playerMeasured(200_000, 10, 50);
+  for (const consent of ["share", "off", "share"] as const) viewer.setConsent(consent);
+  viewer.close();
+  const told = handle.mock.calls.flatMap(([event]) =>
+    event.type === "player_measured" ? [[event.length, event.latency, event.transfer]] : [],
+  );
+  expect(told).toEqual([
+    [200_000, 10, 50],
+    [200_000, 10, 50],
+  ]);
+});
+
 test("a closed viewer never returns, and leaves no timer behind", async () => {
   const timers = vi.getTimerCount();
   const viewer = new Viewer({ ...options, consent: "share" });

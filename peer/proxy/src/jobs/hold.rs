@@ -79,8 +79,7 @@ fn awaits_track(state: &State, wanted: &Wanted) -> bool {
 
 /// Takes the relay engine to a request behind live. Returns whether it describes that segment in time.
 fn seek(state: &mut State, wanted: &Wanted, told: &mut Option<Place>) -> Poll<bool> {
-    // The relay engine stays with the main player, so a preview would wait in vain.
-    if state.downlink.is_narrow || state.player.demand.is_preview(&wanted.position, state.now) {
+    if !may_follow(state, wanted) {
         return Poll::Ready(false);
     }
     if told.is_none() {
@@ -96,10 +95,18 @@ fn seek(state: &mut State, wanted: &Wanted, told: &mut Option<Place>) -> Poll<bo
     Poll::Pending
 }
 
+/// Returns whether the relay engine may move to a request. It stays with the main player, and with any that watches
+/// live through this proxy, so others would wait in vain.
+fn may_follow(state: &State, wanted: &Wanted) -> bool {
+    let demand = &state.player.demand;
+    demand.wanted(state.now).is_some_and(|live| live.is_empty())
+        && !demand.is_preview(&wanted.position, state.now)
+        && !state.downlink.is_narrow
+        && !state.cannot_share()
+}
+
 fn place(state: &State, wanted: &Wanted) -> Option<Place> {
-    // Another player may watch live through this proxy.
-    let is_free = state.player.demand.wanted(state.now)?.is_empty() && !state.cannot_share();
-    state.store.as_ref().filter(|_| is_free)?;
+    state.store.as_ref()?;
     let track = state.playlists.catalogue.track(&wanted.playlist)?;
     Some(Place::of_url(track.index, &wanted.request.url, wanted.request.range))
 }

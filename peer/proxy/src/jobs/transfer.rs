@@ -277,7 +277,9 @@ impl Witness {
         if wanted.position.key.kind == ObjectKind::Segment {
             let latency = self.answered_at - self.sent_at;
             let transfer = state.now - self.answered_at;
-            state.tell(Event::PlayerMeasured { length: *length, latency, transfer });
+            let measured = Event::PlayerMeasured { length: *length, latency, transfer };
+            state.player.measured = Some(measured.clone());
+            state.tell(measured);
         }
     }
 }

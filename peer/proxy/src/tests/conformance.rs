@@ -3,6 +3,7 @@
 mod stream;
 mod viewer;
 
+use espalier_peer_core::Event::PlayerMeasured;
 use serde_json::{Value, json};
 
 use self::viewer::Viewer;
@@ -26,6 +27,14 @@ fn a_recording_may_become_shorter_but_a_live_playlist_that_does_so_is_outdated()
         viewer.now += stream::SEGMENT;
         assert_eq!(viewer.playlist(0).matches("#EXTINF").count(), listed);
     }
+}
+
+#[test]
+fn a_new_relay_engine_learns_how_fast_the_players_last_download_was() {
+    let mut viewer = Viewer::new(&json!({}));
+    assert_eq!(viewer.play(&json!({ "signed": "never" }))["answer"], "cdn");
+    let told = viewer.restart_agent();
+    assert!(told.iter().any(|event| matches!(event, PlayerMeasured { .. })), "{told:?}");
 }
 
 fn run(case: &Value) -> Result<(), String> {

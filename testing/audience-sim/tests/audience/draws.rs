@@ -151,6 +151,13 @@ fn viewers_who_wake_up_are_no_worse_off() {
     [1530, 1906, 3973].map(Draw::new).iter().for_each(check);
 }
 
+/// In these draws, a rewound player waited for a relay engine that stayed with its live preview. Its buffer was
+/// then too small for an outage of the CDN.
+#[test]
+fn a_rewound_player_does_not_wait_beside_a_live_one() {
+    [1760, 2551, 2613].map(Draw::new).iter().for_each(check);
+}
+
 #[test]
 fn a_newcomer_with_credentials_relies_on_the_audiences_proof() {
     for token in [Token::Cookie, Token::Header, Token::Path, Token::Query, Token::Signed] {

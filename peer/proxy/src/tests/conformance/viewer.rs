@@ -130,6 +130,15 @@ impl Viewer {
         String::from_utf8(self.get(0, &format!("v{rendition}/index.m3u8")).unwrap()).unwrap()
     }
 
+    /// Starts another relay engine, and returns what it is told first.
+    pub(super) fn restart_agent(&mut self) -> Vec<relay::Event> {
+        self.engine.handle(Event::AgentEnded, self.now);
+        while self.engine.poll_command().is_some() {}
+        self.engine.handle(Event::AgentStarted(PeerRole::Contributor), self.now);
+        let told = |command| if let Command::Tell(event) = command { Some(event) } else { None };
+        std::iter::from_fn(|| self.engine.poll_command()).filter_map(told).collect()
+    }
+
     pub(super) fn finding(&self) -> Option<&'static str> {
         let statistics = self.engine.statistics(self.now);
         let marked = statistics.is_marked.then_some("marked");
