@@ -39,8 +39,8 @@ pub(crate) enum Thread {
     Media,
     /// Starts the page's process.
     Browser,
-    /// Delays the packets of all lines, where a program on the same computer does that.
-    Lines,
+    /// Delays the packets of the page's line, where a program on the same computer does that.
+    Line,
 }
 
 pub(crate) type ThreadId = (PeerId, Thread);
@@ -71,7 +71,7 @@ pub(crate) struct Processor {
     /// The jobs of the threads that run or wait for a core.
     jobs: BTreeMap<ThreadId, VecDeque<Job>>,
     waiting: VecDeque<ThreadId>,
-    /// Whether it also runs the program that delays the lines.
+    /// Whether it also runs the programs that delay the lines.
     pub(crate) delays_lines: bool,
     /// The time for which its cores have worked.
     pub(crate) busy: Duration,

@@ -13,6 +13,9 @@ use crate::processor::{Hardware, Job, ProcessorId, Thread, ThreadId, Work};
 pub(super) const COMPUTER: Hardware = Hardware { cores: 4, speed: 1.5 };
 pub(super) const PHONE: Hardware = Hardware { cores: 4, speed: 0.5 };
 
+/// The speed of the computer on which the real browsers ran, fitted so that as many of its cores are busy.
+const MACHINE_SPEED: f64 = 1.25;
+
 /// How often the work that goes on all the time is due.
 pub(super) const FRAME: Duration = Duration::from_millis(40);
 
@@ -30,7 +33,8 @@ pub(super) struct Machine {
 
 impl Machine {
     pub(super) fn start(&self, scene: &Scene, network: &mut Network) -> ProcessorId {
-        let processor = network.add_processor(Hardware { cores: self.cores, speed: scene.speed });
+        let speed = MACHINE_SPEED * scene.speed;
+        let processor = network.add_processor(Hardware { cores: self.cores, speed });
         network.processor(processor).delays_lines = scene.has(Ingredient::Jitter);
         processor
     }

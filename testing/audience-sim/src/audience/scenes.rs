@@ -264,14 +264,11 @@ pub fn scenes() -> Vec<Scene> {
     };
     let browsers = Scene {
         name: "browsers-hd", seconds: 58, steady: 28, apart: Some(3), round_trip_ms: (1, 1), tcp: Some(Transport::Cubic), pages: 100,
-        with: &[Cookie], machine: Some(Machine { cores: 2, playing: 0.14, frame_rate: 15, others: 0.24 }), ..hd
+        with: &[Cookie], machine: Some(Machine { cores: 2, playing: 0.16, frame_rate: 15, others: 0.24 }), ..hd
     };
-    let light = Scene { name: "browsers-hd-light", stream_kbit: 3_000, machine: Some(Machine { cores: 2, playing: 0.034, frame_rate: 5, others: 0.13 }), ..browsers };
     vec![
         browsers,
-        light,
         Scene { name: "browsers-wifi", round_trip_ms: (20, 20), with: &[Cookie, Jitter], ..browsers },
-        Scene { name: "browsers-wifi-light", round_trip_ms: (20, 20), with: &[Cookie, Jitter], ..light },
         Scene {
             name: "visits", seconds: 120, steady: 0, stream_kbit: 800, homes: 8, stay: 60, apart: Some(2), with: &[ShortVisits, Cookie],
             lines: &[(4.0, 30.0), (0.25, 30.0), (1.0, 30.0), (10.0, 30.0), (0.5, 30.0), (2.0, 30.0), (0.25, 30.0), (1.5, 30.0)],

@@ -50,10 +50,15 @@ impl Draw {
         let arrivals = self.after(BEGIN..last_start, COMEBACK + self.proofs());
         let (early, later): (Vec<_>, Vec<_>) =
             repeated.filter(is_quiet).partition(|item| arrivals.contains(&item.time.start));
-        [self.describe(&early, true), self.describe(&later, false)]
+        [self.describe(&early, true, outcome), self.describe(&later, false, outcome)]
     }
 
-    fn describe(&self, items: &[Repeated], is_at_start: bool) -> Option<Violation> {
+    fn describe(
+        &self,
+        items: &[Repeated],
+        is_at_start: bool,
+        outcome: &Outcome,
+    ) -> Option<Violation> {
         // A player that could switch measures its CDN now and then.
         let first = items.first().filter(|_| items.len() as u64 > self.parts())?;
         let Repeated { content, time, copies, plays } = first;
@@ -63,6 +68,7 @@ impl Draw {
             duration: self.interval().mul_f64(items.len() as f64),
             behind: time.end.saturating_sub(published),
             is_pages_preview: plays.iter().any(|settled| settled.is_pages_preview),
+            is_taken_for_marked: plays.iter().any(|settled| outcome.marked.contains(&settled.user)),
         };
         let detail = format!(
             "at {:.1?}, {} viewers read {:?} {copies:.1} times ({} such items)",
@@ -130,12 +136,15 @@ impl Draw {
         })
     }
 
-    fn proofs(&self) -> u32 {
-        let has_credentials = self.token != Token::None
+    pub(super) fn has_credentials(&self) -> bool {
+        self.token != Token::None
             || self.has_sessions
             || self.has_idle_cookie
-            || self.second_cdn == Some(SecondCdn::SignedApart);
-        if has_credentials { PROOFS } else { 0 }
+            || self.second_cdn == Some(SecondCdn::SignedApart)
+    }
+
+    fn proofs(&self) -> u32 {
+        if self.has_credentials() { PROOFS } else { 0 }
     }
 
     /// Extends a time by some segments. The tree delivers what is live, which a player with a delayed playlist

@@ -42,6 +42,8 @@ pub(super) struct Unshared {
     /// How far behind live the first of them was loaded last, and whether a page's preview has loaded it.
     pub(super) behind: Duration,
     pub(super) is_pages_preview: bool,
+    /// Whether one of the viewers still says at the end that the stream is marked.
+    pub(super) is_taken_for_marked: bool,
 }
 
 impl Symptom {
@@ -97,23 +99,31 @@ impl Draw {
         let has_preview = self.visits.iter().any(|visit| visit.has_preview);
         first_of([
             ("parted-recording", self.is_recording && percent <= 135),
+            ("hashed-in-vain", self.is_recording && self.has_credentials() && percent <= 150),
             ("delayed-signed-urls", self.has_delayed_signed_urls() && percent <= 185),
-            ("delayed-parts", self.delay > 0 && self.format == Format::Parts && percent <= 125),
+            ("delayed-parts", self.has_delayed_parts() && percent <= 125),
             ("signed-preview", self.token == Token::Signed && has_preview && percent <= 110),
         ])
     }
 
     fn kind_of_unshared(&self, unshared: &Unshared) -> Option<&'static str> {
-        let Unshared { is_at_start, duration, behind, is_pages_preview } = *unshared;
+        let Unshared { is_at_start, duration, behind, is_pages_preview, .. } = *unshared;
+        let is_rewound = behind.as_secs() > 50 && duration.as_secs() <= 12;
         let has_page = self.visits.iter().any(|Visit { page, .. }| page.is_some());
         first_of([
             ("page-preview", is_pages_preview),
-            ("broken-chain", self.is_recording),
+            ("broken-chain", self.is_recording || is_rewound),
+            ("stale-watermark", self.regional.is_some() && unshared.is_taken_for_marked),
             ("delayed-signed-urls", self.has_delayed_signed_urls()),
+            ("delayed-parts", self.has_delayed_parts() && is_at_start && duration.as_secs() <= 4),
             ("behind-live", (16..=50).contains(&behind.as_secs())),
             ("page-late-start", has_page && is_at_start && duration.as_secs() <= 10),
             ("page-after-break", has_page && (self.ads.is_some() || self.regional.is_some())),
         ])
+    }
+
+    fn has_delayed_parts(&self) -> bool {
+        self.delay > 0 && self.format == Format::Parts
     }
 
     fn has_delayed_signed_urls(&self) -> bool {

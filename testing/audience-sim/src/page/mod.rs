@@ -124,12 +124,9 @@ impl Network {
     /// Lets some bytes pass a page's line, which takes CPU time if a program delays it.
     fn pass_line(&mut self, peer: PeerId, length: usize, then: Action) {
         let processor = self.pages.get(&peer).map(|page| page.processor);
-        match processor.filter(|processor| self.processor(*processor).delays_lines) {
-            Some(processor) => {
-                let work = Work { cost: costs::LINE.of(length), then };
-                self.submit(processor, (PeerId(0), Thread::Lines), Job::Known(work));
-            }
-            None => then.0(self),
+        match processor.is_some_and(|processor| self.processor(processor).delays_lines) {
+            true => self.work(peer, Thread::Line, costs::LINE.of(length), then),
+            false => then.0(self),
         }
     }
 

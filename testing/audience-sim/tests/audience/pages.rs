@@ -16,33 +16,32 @@ fn resembles_browsers(scene: Scene, offload: fn(&Figures) -> f64, real: f64, poi
 
 #[test]
 fn short_visits_with_cpu_time_to_spare() {
-    resembles_browsers(scene("visits").with_homes(6), Figures::total_offload, 63.1, 10.0);
+    resembles_browsers(scene("visits"), Figures::total_offload, 70.7, 10.0);
 }
 
 #[test]
 fn short_visits_on_a_full_cpu() {
-    resembles_browsers(scene("visits").with_homes(12), Figures::total_offload, 5.4, 10.0);
+    resembles_browsers(scene("visits").with_homes(16), Figures::total_offload, 32.3, 10.0);
 }
 
 #[test]
 fn hd_with_cpu_time_to_spare() {
-    resembles_browsers(scene("browsers-hd-light"), Figures::offload, 74.4, 5.0);
+    resembles_browsers(scene("browsers-hd"), Figures::offload, 74.8, 5.0);
 }
 
 #[test]
-fn hd_on_a_full_cpu_is_like_the_worst_real_run() {
-    // The real runs gave 28.7, 39.8 and 60.9 %. The simulator comes near the worst of them, but not their median.
-    resembles_browsers(scene("browsers-hd"), Figures::offload, 28.7, 5.0);
+fn hd_on_a_full_cpu() {
+    resembles_browsers(scene("browsers-hd").with_cores(1), Figures::offload, 6.8, 5.0);
 }
 
 #[test]
 fn wifi_with_cpu_time_to_spare() {
-    resembles_browsers(scene("browsers-wifi-light"), Figures::offload, 74.5, 5.0);
+    resembles_browsers(scene("browsers-wifi"), Figures::offload, 73.9, 5.0);
 }
 
 #[test]
 fn wifi_on_a_full_cpu() {
-    resembles_browsers(scene("browsers-wifi"), Figures::offload, 14.0, 5.0);
+    resembles_browsers(scene("browsers-wifi").with_cores(1), Figures::offload, 15.0, 5.0);
 }
 
 #[test]
