@@ -171,7 +171,7 @@ export class Viewer implements Espalier {
     this.running?.handle({ type: "player_seeks", place });
   }
 
-  /** Takes such a segment that the player has downloaded, and shares it once it is verified. */
+  /** Takes a segment that the player has downloaded, and shares it once it is verified. */
   playerLoaded(body: Uint8Array): void {
     this.running?.handle({ type: "player_loaded", body });
   }

@@ -62,7 +62,8 @@ impl RelayEngine {
             is_served: track.is_served,
             is_in_parts: track.is_in_parts(),
             is_root: track.is_root(),
-            forwards: track.forwards(),
+            forwards: track.forwards()
+                && (track.is_served || self.now >= track.player_fetches_until),
             forwards_from_cdn: track
                 .stripes
                 .iter()

@@ -35,8 +35,12 @@ export function onPlayerWants(e: RelayEngine, key: ObjectKey, within = Infinity)
 export function onPlayerFetches(e: RelayEngine, key: ObjectKey): void {
   const track = e.trackOf(key.track);
   if (!track) return;
-  followPlayer(e, track, key, Infinity, false);
   const object = e.ring.get(key);
+  const isSigned = object && !object.descriptor.isUnread;
+  // A single request may only have been late, and the children of parts cannot wait for the player.
+  if (isSigned && !track.isServed && track.isWanted(key) && !track.isInParts)
+    track.playerFetchesUntil = e.now + track.target * 2;
+  followPlayer(e, track, key, Infinity, false);
   if (object?.status !== "wanted" || track.forwards) return;
   reclaim(e, track, object);
   e.ring.release(object, "absent");

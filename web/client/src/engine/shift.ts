@@ -141,8 +141,10 @@ export function tendShift(e: RelayEngine, track: Track): void {
 }
 
 export function onPlayerLoaded(e: RelayEngine, body: Uint8Array): void {
-  const objects = e.tracks.flatMap(({ shift }) => e.ring.ofTrack(shift?.place.track ?? -1));
-  if (objects.some((object) => adopt(e, object, body))) return;
+  const objects = e.tracks
+    .flatMap(({ index = -1 }) => e.ring.ofTrack(index))
+    .filter(({ status }) => e.isShifted || status === "wanted");
+  if (objects.some((object) => adopt(e, object, body)) || e.tracks[0]?.start) return;
   e.loaded.push(body);
   while (e.loaded.length > AHEAD * 4 || lengthOf(e.loaded) > e.config.ringBytes / 2)
     e.loaded.shift();

@@ -63,7 +63,7 @@ export function interest(e: RelayEngine, track: Track, key: ObjectKey): Interest
     isServed: track.isServed,
     isInParts: track.isInParts,
     isRoot: track.isRoot,
-    forwards: track.forwards,
+    forwards: track.forwards && (track.isServed || e.now >= track.playerFetchesUntil),
     forwardsFromCdn: track.stripes.some((stripe) => stripe.isRoot && stripe.forwards),
   };
 }

@@ -48,6 +48,8 @@ export class Track {
   asked: ObjectKey | undefined;
   /** Whether it has asked the engine for that object, rather than its CDN. */
   isServed = false;
+  /** Until when it is expected to fetch the next one by itself too, unless it asks the engine. */
+  playerFetchesUntil = 0;
   /** Until when the CDN is expected to have other bytes than the signed ones. */
   mismatchesUntil = 0;
   /** Whether an object from the CDN needs the whole downlink, so that later ones must wait. */

@@ -180,7 +180,7 @@ export class ProxyEngine {
     const delay = wasStarting ? FIRST_FRAME : 0;
     return {
       hashedFor: isEvidence ? track : undefined,
-      sharedAfter: sharesShifted ? delay : undefined,
+      sharedAfter: this.reception.pause ? undefined : delay,
     };
   }
 

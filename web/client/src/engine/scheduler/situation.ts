@@ -44,8 +44,9 @@ export interface Interest {
   readonly isInParts: boolean;
   /** Whether the CDN is the planned source of all stripes. */
   readonly isRoot: boolean;
-  /** Whether the peer has children in any stripe, and in one of which it is a root. */
+  /** Whether the peer has children that its player's downloads do not feed. */
   readonly forwards: boolean;
+  /** Whether it has children in a stripe of which it is a root. */
   readonly forwardsFromCdn: boolean;
 }
 
