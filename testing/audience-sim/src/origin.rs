@@ -43,6 +43,8 @@ pub struct Origin {
     pub(crate) target: Duration,
     /// How many segments a player's playlist lists; `None` if it is a recording.
     pub(crate) listed: Option<u64>,
+    /// Whether the signer reads the next segments. Otherwise it describes them without hashes.
+    pub(crate) is_read: bool,
 }
 
 impl Origin {
@@ -67,6 +69,7 @@ impl Origin {
             signed: BTreeMap::new(),
             target: TARGET,
             listed: Some(WINDOW),
+            is_read: true,
         }
     }
 
@@ -278,11 +281,11 @@ impl Origin {
     pub(crate) fn announcements(&self, sequence: u64) -> Vec<FeedEvent> {
         let announce =
             |object| FeedEvent::Announce { object, uri: Self::uri(&object), byte_range: None };
-        self.objects(sequence).into_iter().map(announce).collect()
+        self.objects(sequence).into_iter().filter(|_| self.is_read).map(announce).collect()
     }
 
     fn descriptor(&self, key: ObjectKey, init_sequence: Option<u64>) -> Bytes {
-        let bytes = self.bytes(&key);
+        let bytes = if self.is_read { self.bytes(&key) } else { Bytes::new() };
         let mut hasher = ObjectHasher::of(key.kind);
         hasher.push(&bytes).expect("short");
         let hashed = hasher.finish();
@@ -291,7 +294,7 @@ impl Origin {
             key,
             length: hashed.length,
             chunk_hashes: hashed.chunk_hashes,
-            is_unread: false,
+            is_unread: !self.is_read,
             duration: match key.kind {
                 ObjectKind::Init => Duration::ZERO,
                 ObjectKind::Part => self.interval(),

@@ -138,6 +138,8 @@ impl Scene {
         let mut network = Network::new(self.origin(&seed));
         let furthest = self.behind.iter().max().copied().unwrap_or(0);
         network.origin.listed = furthest.checked_add(LISTED);
+        // As in the comparison, the signer waits for a second viewer. Other audiences join a show that is shared.
+        network.origin.is_read = self.machine.is_none();
         network.ways.visits = draw_visits(self, &seed);
         network.gateway.has_guests = self.are_guests;
         let server = LineSpec {
@@ -215,6 +217,7 @@ impl Run {
                 self.world.keep_budget();
                 self.measure_origin();
             }
+            self.world.network.origin.is_read |= self.world.assigned.len() > 1;
             self.admit(time);
             self.load_machine(time);
             self.measure_rate(time);
