@@ -13,9 +13,6 @@ use crate::processor::{Hardware, Job, ProcessorId, Thread, ThreadId, Work};
 pub(super) const COMPUTER: Hardware = Hardware { cores: 4, speed: 1.5 };
 pub(super) const PHONE: Hardware = Hardware { cores: 4, speed: 0.5 };
 
-/// The speed of the computer on which the real browsers ran, fitted so that as many of its cores are busy.
-const MACHINE_SPEED: f64 = 1.25;
-
 /// How often the work that goes on all the time is due.
 pub(super) const FRAME: Duration = Duration::from_millis(40);
 
@@ -23,6 +20,8 @@ pub(super) const FRAME: Duration = Duration::from_millis(40);
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Machine {
     pub(super) cores: u32,
+    /// Their speed, at which about as many are busy as in the real runs.
+    pub(super) speed: f64,
     /// The share of a core that a browser needs to decode and show the video.
     pub(super) playing: f64,
     /// The video's frames per second.
@@ -33,7 +32,7 @@ pub(super) struct Machine {
 
 impl Machine {
     pub(super) fn start(&self, scene: &Scene, network: &mut Network) -> ProcessorId {
-        let speed = MACHINE_SPEED * scene.speed;
+        let speed = self.speed * scene.speed;
         let processor = network.add_processor(Hardware { cores: self.cores, speed });
         network.processor(processor).delays_lines = scene.has(Ingredient::Jitter);
         processor

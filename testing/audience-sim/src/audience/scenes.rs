@@ -264,7 +264,7 @@ pub fn scenes() -> Vec<Scene> {
     };
     let browsers = Scene {
         name: "browsers-hd", seconds: 58, steady: 28, apart: Some(3), round_trip_ms: (1, 1), tcp: Some(Transport::Cubic), pages: 100,
-        with: &[Cookie], machine: Some(Machine { cores: 2, playing: 0.16, frame_rate: 15, others: 0.24 }), ..hd
+        with: &[Cookie], machine: Some(Machine { cores: 2, speed: 1.45, playing: 0.16, frame_rate: 15, others: 0.24 }), ..hd
     };
     vec![
         browsers,
@@ -272,7 +272,7 @@ pub fn scenes() -> Vec<Scene> {
         Scene {
             name: "visits", seconds: 120, steady: 0, stream_kbit: 800, homes: 8, stay: 60, apart: Some(2), with: &[ShortVisits, Cookie],
             lines: &[(4.0, 30.0), (0.25, 30.0), (1.0, 30.0), (10.0, 30.0), (0.5, 30.0), (2.0, 30.0), (0.25, 30.0), (1.5, 30.0)],
-            machine: Some(Machine { cores: 2, playing: 0.034, frame_rate: 5, others: 0.19 }), ..browsers
+            machine: Some(Machine { cores: 2, speed: 1.25, playing: 0.034, frame_rate: 5, others: 0.19 }), ..browsers
         },
         Scene { name: "alone-9", seconds: 24, steady: 12, homes: 1, lines: &[(9.0, 9.0)], arrival: 2, ..hd },
         Scene { name: "alone-12", seconds: 24, steady: 12, homes: 1, lines: &[(12.0, 12.0)], arrival: 2, ..hd },

@@ -50,9 +50,9 @@ const SIGNATURE: Cost = Cost::new(250.0, 0.0);
 const CONNECTION: Costs = costs((4_200.0, 0.0), (20_000.0, 0.0));
 /// Loading a page and starting its player.
 pub(super) const START: Cost = Cost::new(500_000.0, 0.0);
-/// The comparison's program that delays a line, for what passes it. This is fitted, and far below the program's own
-/// time, because a browser needs less for packets that arrive together.
-pub(super) const LINE: Cost = Cost::new(0.0, 12.0);
+/// The comparison's program that delays a line, for what passes it. This is half of the program's own time,
+/// because a browser needs less for packets that arrive together.
+pub(super) const LINE: Cost = Cost::new(0.0, 30.0);
 /// The longest task of hls.js, which it has for each segment.
 const SEGMENT: Cost = Cost::new(2_700.0, 0.0);
 /// The share of the main thread that hls.js needs besides.
