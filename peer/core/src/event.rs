@@ -122,7 +122,7 @@ pub enum Event {
     /// The player requests a segment that is far behind live, or in a recording. The peer leaves the trees
     /// until [`Event::TracksWanted`] names a track.
     PlayerSeeks(Place),
-    /// The player has downloaded a segment from its own CDN. The peer shares it if it is the signed one.
+    /// The player has downloaded such a segment from its own CDN. The peer shares it once it is signed.
     PlayerLoaded(Bytes),
     /// The disk has the object of a [`Command::Restore`](crate::Command::Restore).
     Restored {

@@ -81,8 +81,6 @@ pub(crate) struct Track {
     pub(crate) asked: Option<ObjectKey>,
     /// Whether it has asked the engine for that object, rather than its CDN.
     pub(crate) is_served: bool,
-    /// Until when it is expected to fetch the next one by itself too, unless it asks the engine.
-    pub(crate) player_fetches_until: Duration,
     /// Whether an object from the CDN needs the whole downlink, so that later ones must wait.
     pub(crate) is_pressed: bool,
     /// Whether the peer or its player has received any media since a stripe last became a root.
@@ -117,7 +115,6 @@ impl Track {
             since: now,
             asked: None,
             is_served: false,
-            player_fetches_until: Duration::ZERO,
             is_pressed: false,
             has_flowed: false,
             tree_flowed: false,

@@ -1,7 +1,6 @@
 //! Follows the player: which objects it needs from the engine, and when.
 //!
-//! A viewer asks the CDN for nothing while its player keeps fetching by itself, as it does to prove its bytes. The
-//! children then get the player's downloads.
+//! Invariant: a viewer without children asks the CDN for nothing while its player fetches by itself.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -69,12 +68,6 @@ impl RelayEngine {
 
     pub(super) fn on_player_fetches(&mut self, key: ObjectKey) {
         let Some(t) = self.track_of(key.track) else { return };
-        let is_signed = self.ring.get(&key).is_some_and(|it| !it.descriptor().is_unread);
-        let track = &mut self.tracks[t];
-        // A single request may only have been late, and the children of parts cannot wait for the player.
-        if is_signed && !track.is_served && track.is_wanted(&key) && !track.is_in_parts() {
-            track.player_fetches_until = self.now + track.target() * 2;
-        }
         self.follow_player(t, key, None, false);
         let is_wanted = self.ring.get(&key).is_some_and(|it| it.status() == Status::Wanted);
         if is_wanted && !self.tracks[t].forwards() {

@@ -149,14 +149,9 @@ impl RelayEngine {
     }
 
     pub(super) fn on_player_loaded(&mut self, body: Bytes) {
-        let is_live = self.tracks.first().is_some_and(|it| it.start.is_some());
-        let tracks = self.tracks.iter().filter_map(|it| it.index);
-        let keys: Vec<_> = tracks
-            .flat_map(|index| self.ring.of_track(index))
-            .filter(|(_, it)| self.is_shifted() || it.status() == Status::Wanted)
-            .map(|(key, _)| *key)
-            .collect();
-        if keys.into_iter().any(|key| self.adopt_body(key, &body)) || is_live {
+        let tracks = self.tracks.iter().filter_map(|it| Some(it.shift.as_ref()?.place.track));
+        let keys: Vec<_> = tracks.flat_map(|it| self.ring.of_track(it)).map(|it| *it.0).collect();
+        if keys.into_iter().any(|key| self.adopt_body(key, &body)) {
             return;
         }
         self.player.loaded.push_back(body);

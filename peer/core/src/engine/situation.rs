@@ -62,8 +62,7 @@ impl RelayEngine {
             is_served: track.is_served,
             is_in_parts: track.is_in_parts(),
             is_root: track.is_root(),
-            forwards: track.forwards()
-                && (track.is_served || self.now >= track.player_fetches_until),
+            forwards: track.forwards(),
             forwards_from_cdn: track
                 .stripes
                 .iter()

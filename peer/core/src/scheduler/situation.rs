@@ -52,9 +52,8 @@ pub(crate) struct Interest {
     pub(crate) is_in_parts: bool,
     /// Whether the CDN is the planned source of all stripes.
     pub(crate) is_root: bool,
-    /// Whether the peer has children that its player's downloads do not feed.
+    /// Whether the peer has children in any stripe, and in one of which it is a root.
     pub(crate) forwards: bool,
-    /// Whether it has children in a stripe of which it is a root.
     pub(crate) forwards_from_cdn: bool,
 }
 

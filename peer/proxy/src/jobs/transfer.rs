@@ -270,7 +270,7 @@ impl Witness {
         if let Some(newest) = &wanted.overdue {
             state.note(Notice::Bypassed(bypassed(wanted, newest, body)));
         }
-        if !state.downlink.is_narrow {
+        if !wanted.is_near_live() && !state.downlink.is_narrow {
             state.tell(Event::PlayerLoaded(body.clone()));
         }
         state.note(Notice::Played);

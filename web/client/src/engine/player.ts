@@ -1,4 +1,9 @@
-/** Follows the player, as `peer/core/src/engine/player.rs` describes. */
+/**
+ * Follows the player, as `peer/core/src/engine/player.rs` describes.
+ *
+ * While the player keeps fetching by itself, as it does to prove its bytes, the children get its downloads and the
+ * engine adds none. The native viewer does that in its proxy, in `peer/proxy/src/copies.rs`.
+ */
 import { MAX_FAILURES, UNLISTED_AFTER } from "../constants/core/engine/player.js";
 import { compareKeys, isPlayed, sameKey, type ObjectKey } from "../media/object.js";
 import { initOf } from "../media/statement.js";
@@ -36,9 +41,9 @@ export function onPlayerFetches(e: RelayEngine, key: ObjectKey): void {
   const track = e.trackOf(key.track);
   if (!track) return;
   const object = e.ring.get(key);
-  const isSigned = object && !object.descriptor.isUnread;
-  // A single request may only have been late, and the children of parts cannot wait for the player.
-  if (isSigned && !track.isServed && track.isWanted(key) && !track.isInParts)
+  const isNewest = sameKey(track.newest, key) && !object?.descriptor.isUnread;
+  // A single request may only have been late. Children cannot wait for a player that is behind, or for parts.
+  if (isNewest && !track.isServed && !track.isInParts)
     track.playerFetchesUntil = e.now + track.target * 2;
   followPlayer(e, track, key, Infinity, false);
   if (object?.status !== "wanted" || track.forwards) return;

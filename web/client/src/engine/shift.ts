@@ -140,11 +140,12 @@ export function tendShift(e: RelayEngine, track: Track): void {
     begin(e, track, { ...asked, sequence: asked.sequence + BigInt(ahead) });
 }
 
+/** Shares a download of the player. Behind live, it is kept until its segment is signed. */
 export function onPlayerLoaded(e: RelayEngine, body: Uint8Array): void {
-  const objects = e.tracks
-    .flatMap(({ index = -1 }) => e.ring.ofTrack(index))
-    .filter(({ status }) => e.isShifted || status === "wanted");
-  if (objects.some((object) => adopt(e, object, body)) || e.tracks[0]?.start) return;
+  for (const track of e.tracks)
+    for (const object of e.ring.ofTrack(track.index ?? -1))
+      if ((track.shift || object.status === "wanted") && adopt(e, object, body)) return;
+  if (e.tracks[0]?.start) return;
   e.loaded.push(body);
   while (e.loaded.length > AHEAD * 4 || lengthOf(e.loaded) > e.config.ringBytes / 2)
     e.loaded.shift();

@@ -38,7 +38,6 @@ pub(crate) fn all() -> Value {
         half_written(),
         mismatch(),
         player::idle_root(),
-        player::proving_root(),
         player::comes_late(),
         player::own_fetch(),
         player::leaves(),

@@ -50,25 +50,6 @@ fn a_root_fetches_only_what_its_player_or_a_child_needs() {
     assert!(lines(&idle_root(), "cancel_fetch").is_empty());
 }
 
-pub(super) fn proving_root() -> Value {
-    let name = "children get the downloads of a player that keeps fetching by itself";
-    let mut script = joined(name, json!("cdn"), "s1");
-    script.assign(json!("cdn"), &[CHILD]);
-    fetches(script.idle(2_000).said("s4"), 4);
-    script.answer(1, segment(4), LENGTH);
-    fetches(script.idle(2_000).said("s5").idle(500), 5);
-    let object = key_text(&segment(5));
-    script.step(json!({ "type": "player_loaded", "object": object, "length": LENGTH }));
-    // The player is paused.
-    script.idle(1_500).said("s6").idle(2_000).said("s7").idle(1_000).done()
-}
-
-#[test]
-fn children_get_the_downloads_of_a_player_that_keeps_fetching_by_itself() {
-    assert_fetches(&proving_root(), &[4, 6, 7]);
-    assert_eq!(lines(&proving_root(), "publish complete").len(), 2);
-}
-
 pub(super) fn comes_late() -> Value {
     let mut script = Script::new("a player's segments come before one that was begun without it");
     script.step(json!({ "type": "welcome" })).assign(json!("cdn"), &[]).feed("opened");
