@@ -6,7 +6,6 @@ use espalier_testing_audience_sim::audience::{Delivery, Figures, Scene};
 use crate::scene;
 
 /// The speed of the computer on which `hd` and `wifi` filled both cores. It is fitted.
-/// The simulator is too kind there, and misses the five points that it keeps with CPU time to spare.
 const SLOW: f64 = 0.42;
 
 /// Checks the median of three seeds against that of real browsers. `docs/internals/simulators.md` has the commands
@@ -35,7 +34,7 @@ fn hd_with_cpu_time_to_spare() {
 
 #[test]
 fn hd_on_a_full_cpu() {
-    resembles_browsers(scene("browsers-hd").with_speed(SLOW), Figures::offload, 1.7, 10.0);
+    resembles_browsers(scene("browsers-hd").with_speed(SLOW), Figures::offload, 1.7, 5.0);
 }
 
 #[test]
@@ -45,7 +44,7 @@ fn wifi_with_cpu_time_to_spare() {
 
 #[test]
 fn wifi_on_a_full_cpu() {
-    resembles_browsers(scene("browsers-wifi").with_speed(SLOW), Figures::offload, -1.1, 10.0);
+    resembles_browsers(scene("browsers-wifi").with_speed(SLOW), Figures::offload, -1.1, 5.0);
 }
 
 #[test]
