@@ -1,6 +1,10 @@
 //! How late the engine's own timers are. That tells a busy device from a slow network, because whatever the
 //! engine measures is late by about as much.
 //!
+//! A message is much later than a timer, because it passes several threads, and waits at each behind other
+//! messages. On a full processor, timers are about 10 ms late, and pings 100 ms. So the engine allows for a
+//! [slack](Lag::slack) that grows faster than the lag.
+//!
 //! A single pause, however long, says little. Neither does a page that has a long task now and then.
 
 use core::time::Duration;
@@ -9,12 +13,16 @@ use core::time::Duration;
 const MEMORY: Duration = Duration::from_secs(4);
 /// One timer counts as so late at most, and for so long.
 const LONGEST: Duration = Duration::from_millis(250);
-/// With this usual lag, a viewer opens no link that it can do without, and repairs only for its children.
+/// The highest slack. A longer wait counts against the network even on a full processor.
+const MOST_SLACK: Duration = Duration::from_millis(100);
+/// With this usual lag, the processor alone can make a parent or a link seem slow.
+const LOADED: Duration = Duration::from_millis(4);
+/// With this one, a viewer opens no link that it can do without, and repairs only for its children.
 const STRAINED: Duration = Duration::from_millis(40);
 /// With this one, it gives up its children.
 const BUSY: Duration = Duration::from_millis(100);
 
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone, Copy)]
 pub(crate) struct Lag {
     usual: Duration,
     woken_at: Option<Duration>,
@@ -30,6 +38,16 @@ impl Lag {
 
     pub(crate) fn usual(&self) -> Duration {
         self.usual
+    }
+
+    /// Returns by how much the processor may delay a message: in milliseconds, twice the square of the lag.
+    pub(crate) fn slack(&self) -> Duration {
+        let ms = self.usual.as_micros().pow(2) * 2 / 1_000_000;
+        u64::try_from(ms).map_or(MOST_SLACK, Duration::from_millis).min(MOST_SLACK)
+    }
+
+    pub(crate) fn is_loaded(&self) -> bool {
+        self.usual > LOADED
     }
 
     pub(crate) fn is_strained(&self) -> bool {
@@ -63,6 +81,12 @@ mod tests {
         for lag in [after(&long_tasks, 100), after(&suspended, 1), after(&[(900, 900)], 1)] {
             assert!(!lag.is_strained(), "{lag:?}");
         }
+    }
+
+    #[test]
+    fn the_slack_is_small_on_an_idle_device_and_limited_on_a_full_one() {
+        let slack = |late| after(&[(late, 200)], 100).slack().as_millis();
+        assert_eq!([0, 1, 3, 5, 10, 200].map(slack), [0, 1, 17, 49, 100, 100]);
     }
 
     #[test]

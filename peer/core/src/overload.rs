@@ -34,6 +34,8 @@ impl Overload {
 
     /// Records how long a neighbour took to answer a ping. A silence is an outage, and ends the row.
     pub(crate) fn on_answer(&mut self, waited: Duration, now: Duration) {
+        // The ping and its answer each pass two busy processors.
+        let waited = waited.saturating_sub(self.lag.slack() * 4);
         let first = self.late_answers.map_or(now, |(first, _)| first);
         self.late_answers =
             (PING_AGAIN_AFTER..SILENT_AFTER).contains(&waited).then_some((first, now));
@@ -86,6 +88,16 @@ mod tests {
             assert!(overload.keeps_links(MS));
             overload.on_low_buffer(false, MS);
             assert_eq!(overload.keeps_links(MS), stays, "{answers:?}");
+        }
+    }
+
+    #[test]
+    fn answers_that_a_full_processor_has_delayed_do_not_show_a_full_line() {
+        for (waited_ms, stays) in [(400, true), (800, false)] {
+            let (mut overload, now) = after(40, 20, 200);
+            (0..4).for_each(|n| overload.on_answer(MS * waited_ms, now + MS * 500 * n));
+            overload.on_low_buffer(false, now);
+            assert_eq!(overload.keeps_links(now), stays, "{waited_ms}");
         }
     }
 

@@ -34,8 +34,10 @@
 //! a single punctual answer ends a fall. All roots of a stream read from the CDN at the same time,
 //! though. So an answer says whether the neighbour does, and then does not count if it is late.
 //!
-//! A busy device sends its pings late, and a busy neighbour reads them late. So twice the peer's own
-//! [lag](crate::lag) is taken out of each wait, and a neighbour that lags says so as one that reads does.
+//! A busy device sends its pings late, and a busy neighbour reads them late. So the [slack](Lag::slack)
+//! is taken out of each wait, and a neighbour that lags says so as one that reads does. The slack might hide a
+//! queue, so a wait that needs more than half of it raises no rate. With slack, bursts and messages are larger and
+//! pings rarer: fine pacing would cost processor time, and the processor would undo it.
 //!
 //! What the peer receives takes a part of the uplink too, for acknowledgements. A segment that the
 //! CDN sends at 50 Mbit/s takes 2 Mbit/s. The pacer counts this, because pings would show it too late.
@@ -57,6 +59,7 @@ use self::nonce::{TIMED, clock, halves, note_way, says_reading};
 use self::throughput::Throughput;
 use self::unanswered::Unanswered;
 use crate::backlog::BEHIND;
+use crate::lag::Lag;
 use crate::liveness::SILENT_AFTER;
 use crate::pacer::TokenBucket;
 use crate::timing::LINE_MEMORY;
@@ -156,8 +159,8 @@ pub(crate) struct Uplink {
     /// How long data waited at the last pings, the newest first.
     waits: [Duration; PROBES],
     noise: Noise,
-    /// How late the engine's timers usually are.
-    pub(crate) lag: Duration,
+    /// How late the engine's timers are.
+    pub(crate) lag: Lag,
     /// How long the transport has lately waited for a processor.
     scheduling: Windowed<Duration>,
     /// The last ping that was not answered.
@@ -205,7 +208,7 @@ impl Uplink {
             restart_at: None,
             waits: [Duration::ZERO; PROBES],
             noise: Noise::default(),
-            lag: Duration::ZERO,
+            lag: Lag::default(),
             scheduling: Windowed::new(SILENT_AFTER),
             probe: None,
             probes: 0,
@@ -263,7 +266,7 @@ impl Uplink {
     fn set_rate(&mut self, rate_bps: u64, now: Duration) {
         let most = if self.is_limited || self.offer_bps == 0 { self.offer_bps } else { u64::MAX };
         self.rate_bps = rate_bps.max(LOWEST).min(most);
-        let at_once = AT_ONCE + self.lag.min(TARGET) * 2;
+        let at_once = AT_ONCE + self.lag.slack() / 2;
         let at_once = u128::from(self.rate_bps) * at_once.as_millis() / 8_000;
         let burst = u64::try_from(at_once).unwrap_or(u64::MAX);
         if self.pacer.rate_bps() == 0 {
@@ -278,11 +281,13 @@ impl Uplink {
     /// Returns the rate that the uplink can spare, in wire bit/s. Once data has waited, it is an eighth
     /// below the best rate, which is a little more than the line carries. A line that varies
     /// counts with its mean. That changes slowly, so it takes at most half of the best rate away.
+    /// On a loaded device, the mean is the only good measure: the slack lets the rate stay far above a slow line's.
     pub(crate) fn spare_bps(&self) -> u64 {
         let best = self.best_bps.best(u64::max).unwrap_or(self.rate_bps);
         let is_at_limit = self.is_limited && best == self.offer_bps;
         let mean = self.throughput.bps().map_or(best, |bps| bps + bps / 20);
-        if self.has_queued && !is_at_limit { mean.max(best / 2).min(best / 8 * 7) } else { best }
+        let least = best / if self.lag.is_loaded() { 8 } else { 2 };
+        if self.has_queued && !is_at_limit { mean.max(least).min(best / 8 * 7) } else { best }
     }
 
     /// Returns whether the uplink sends a chunk soon enough to help a neighbour.
@@ -314,7 +319,8 @@ impl Uplink {
     /// processor time, but other traffic has to wait for them.
     pub(crate) fn fragment(&self) -> usize {
         let chunk = CHUNK_SIZE as u64 * 8 * 1_000;
-        let most = u64::try_from(LONGEST_MESSAGE.as_millis()).unwrap_or(u64::MAX);
+        let most = LONGEST_MESSAGE.max(self.lag.slack() / 2).as_millis();
+        let most = u64::try_from(most).unwrap_or(u64::MAX);
         let fitting = self.rate_bps.saturating_mul(most).max(1);
         let fragments = chunk.div_ceil(fitting).clamp(1, MOST_FRAGMENTS);
         CHUNK_SIZE.div_ceil(usize::try_from(fragments).unwrap_or(1))
@@ -367,7 +373,7 @@ impl Uplink {
         self.pacer.take(bytes, now);
         self.sent += bytes;
         let pause = now.saturating_sub(core::mem::replace(&mut self.sent_at, now));
-        if self.was_full {
+        if self.was_full || self.has_queued && self.lag.is_loaded() {
             self.throughput.note(bytes, self.is_held, pause);
         }
         self.is_held = false;
@@ -403,11 +409,12 @@ impl Uplink {
     /// Returns the nonce of a ping that is sent now, on a link with this round trip. Without one,
     /// or if a fast uplink has never had a queue, no data waits for the answer.
     pub(crate) fn ping(&mut self, rtt: Option<Duration>, now: Duration) -> u64 {
-        (self.pings, self.next_ping) = (self.pings.wrapping_add(1), now + PING_INTERVAL);
+        self.pings = self.pings.wrapping_add(1);
+        self.next_ping = now + PING_INTERVAL + self.lag.slack() * 4;
         // The numbers of probes rise, and those of the other pings fall.
         let number = if self.wants_probe(now) { self.probe(now) } else { !self.pings };
         if let Some(rtt) = rtt.filter(|_| self.has_queued || self.is_slow()) {
-            self.unanswered.add(number, now + rtt + self.lag * 2);
+            self.unanswered.add(number, now + rtt + self.lag.slack() * 2);
         }
         timed(number.into())
     }
@@ -435,8 +442,15 @@ impl Uplink {
     pub(crate) fn tend(&mut self, now: Duration) {
         self.restart(now);
         let is_old = |at: Duration| now >= at + LINE_MEMORY;
-        if self.rate_bps < self.first_bps() && self.used_at.is_some_and(is_old) {
-            self.used_at = Some(now);
+        let is_low = self.rate_bps < self.first_bps();
+        if !(is_low || self.lag.is_loaded()) || !self.used_at.is_some_and(is_old) {
+            return;
+        }
+        self.used_at = Some(now);
+        if self.lag.is_loaded() {
+            self.throughput.double();
+        }
+        if is_low {
             self.set_rate(self.proven_bps.max(self.rate_bps * 2).min(self.first_bps()), now);
         }
     }
@@ -466,7 +480,8 @@ impl Uplink {
         let (TIMED, number) = halves(nonce) else {
             return nonce;
         };
-        let reads = self.read_at.is_some_and(|at| now < at + READING) || self.lag > TARGET * 2;
+        let reads =
+            self.read_at.is_some_and(|at| now < at + READING) || self.lag.usual() > TARGET * 2;
         u64::from(clock(now) & !1 | u32::from(reads)) << 32 | u64::from(number)
     }
 
@@ -496,13 +511,17 @@ impl Uplink {
         let Some(probe) = self.probe.take_if(|probe| probe.number == number) else {
             return;
         };
-        let own = self.scheduling.best(Duration::max).unwrap_or_default().max(self.lag * 2);
+        let own = self.scheduling.best(Duration::max).unwrap_or_default().max(self.lag.slack());
         // The shortest way of a new link may include a queue, but no path has so long a round trip.
-        let waits = note_way(nonce, probe.at, shortest, now)
-            .max(now.saturating_sub(probe.at + SILENT_AFTER / 2))
-            .saturating_sub(own.min(PING_INTERVAL));
-        // Neighbours on narrow lines read nearly all the time, and would hide this peer's own queue.
-        let is_telling = waits <= TARGET + self.noise.level || self.is_cautious && waits > READING;
+        let waited = note_way(nonce, probe.at, shortest, now)
+            .max(now.saturating_sub(probe.at + SILENT_AFTER / 2));
+        let waits = waited.saturating_sub(own.min(PING_INTERVAL));
+        if self.lag.is_loaded() && !self.is_cautious && waited > TARGET + self.lag.slack() / 2 {
+            self.has_waited = false;
+        }
+        // Neighbours that are busy or on narrow lines say so all the time, and would hide this peer's own queue.
+        let is_unsure = self.is_cautious || self.lag.is_loaded();
+        let is_telling = waits <= TARGET + self.noise.level || is_unsure && waits > READING;
         if is_telling || !says_reading(nonce) {
             self.learn(probe, waits, now);
         }

@@ -1,9 +1,9 @@
-/** The part of a {@link Viewer} that is public. The adapter and the script use the rest. */
+/** The part of a `Viewer` that is public. The adapter and the script use the rest. */
 import type { ObjectKey } from "./media/object.js";
 import type { Descriptor } from "./media/statement.js";
 import type { Consent, EspalierOptions } from "./options.js";
+import { StandaloneViewer } from "./standalone_viewer.js";
 import type { Statistics } from "./statistics.js";
-import { Viewer } from "./viewer.js";
 
 /** A viewer in a browser. It does not depend on any player: a player listens to its publications. */
 export interface Espalier {
@@ -29,4 +29,4 @@ export interface Espalier {
   close(): void;
 }
 
-export const Espalier: new (options: EspalierOptions) => Espalier = Viewer;
+export const Espalier: new (options: EspalierOptions) => Espalier = StandaloneViewer;

@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { Lag } from "../src/engine/lag.js";
 import { Participation } from "../src/membership/participation.js";
-import { pass, tree, urlOf } from "./tree.js";
+import { bytesOf, pass, tree, urlOf } from "./tree.js";
 
 test("the relay engine's deadline leaves a busy page the time for its turns", async () => {
   const { ask, viewer } = tree();
@@ -29,7 +29,8 @@ test.each([
 test.each([
   ["long tasks, but a quick tree", 25, 200, undefined],
   ["a slow tree, but punctual timers", 3, 3_500, undefined],
-  ["late timers and a slow tree", 40, 1_500, "busy"],
+  ["a full CPU and a tree that keeps up", 20, 2_000, undefined],
+  ["very late timers and a slow tree", 90, 1_500, "busy"],
 ])("a page with %s stays in the tree, or not", async (_, usual, waits, unused) => {
   const { ask, viewer, sign, hold, supply } = tree();
   viewer.lag.usual = usual;
@@ -42,10 +43,23 @@ test.each([
   expect(supply.proxy.participation.unused).toBe(unused);
 });
 
+test.each([
+  [100, undefined],
+  [1_500, "busy"],
+])("a page that lags leaves if its own download takes long: %i ms", async (takes, unused) => {
+  const { ask, viewer, supply } = tree();
+  viewer.lag.usual = 90;
+  const { replies, fetched } = ask(urlOf(35), { hasCredentials: true });
+  await pass(takes);
+  expect(replies).toEqual([{ type: "cdn" }]);
+  fetched(bytesOf(35).buffer, takes, false);
+  expect(supply.proxy.participation.unused).toBe(unused);
+});
+
 test("a busy page tries again after a pause of its own, whatever happens to the stream", () => {
   const returns = [1, 1.5].map((tolerance) => {
     const participation = Object.assign(new Participation(), { segmentMs: 2_000 });
-    participation.waited(0, 2_000, 50, tolerance);
+    participation.waited(0, 2_000, 100, tolerance);
     for (let now = 0; ; now += 2_000) {
       participation.requestedAt = now;
       participation.changed(now);

@@ -1,6 +1,7 @@
 /** Tests pages that close the viewer, also in a callback. */
 import { beforeEach, expect, test, vi } from "vitest";
 import { RelayEngine } from "../src/engine/relay_engine.js";
+import { Espalier } from "../src/espalier.js";
 import { Viewer } from "../src/viewer.js";
 
 const connections = vi.fn(function (this: object) {
@@ -131,13 +132,18 @@ test.each([
 ])("the CDN's other bytes are published unless a player fetches them: %s", async (has, types) => {
   const object = { track: 0, epoch: 0, kind: "segment", sequence: 1n, part: 0 } as const;
   vi.spyOn(RelayEngine.prototype, "handle").mockImplementationOnce(function (this: any) {
-    this.hasPlayer = has;
     this.counters.originMismatches += 1;
-    this.ring.get = () => ({ descriptor: { key: object, uri: "https://cdn.example/1.ts" } });
+    const descriptor = { key: object, uri: "https://cdn.example/1.ts" };
+    this.spare.ofTrack = () => [{ descriptor }];
     this.commands.push({ type: "publish", publication: { type: "lost", object } });
   });
   const [onPublication, request] = [vi.fn(), async () => new Response("own")];
-  const viewer = new Viewer({ ...options, consent: "share", onPublication, request });
+  const viewer = new (has ? Viewer : Espalier)({
+    ...options,
+    consent: "share",
+    onPublication,
+    request,
+  });
   viewer.want(object);
   await vi.advanceTimersByTimeAsync(0);
   expect(onPublication.mock.calls.map(([{ type }]) => type)).toEqual(types);

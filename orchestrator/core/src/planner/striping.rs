@@ -12,7 +12,7 @@
 //! - **Rest.** What is left of an uplink below the cost of a stripe is lost. If the uplinks together
 //!   cannot carry a track to all of its viewers, [`MAX_STRIPES`] lose the least.
 //!
-//! A track below [`SLOW_TRACK`] gets at most half of [`MAX_STRIPES`].
+//! A track below [`SLOW_TRACK`] gets at most half of [`MAX_STRIPES`], and one below [`TINY_TRACK`] stays whole.
 //!
 //! If the CDN ignores ranges, the root of each stripe reads the whole stream. A small audience then gets
 //! one stripe. A low `max_children` limits the number too: see [`Policy::most_stripes`].
@@ -43,6 +43,9 @@ const MAX_STRIPES: u8 = 8;
 /// Below this rate in bit/s, a segment of 2 s has about one chunk for each of [`MAX_STRIPES`]. Each level
 /// of a tree could then take as long as the segment.
 const SLOW_TRACK: u64 = 2_500_000;
+/// Below this rate, it has at most four. Stripes would then only multiply the links, whose CPU time is most of what
+/// such a track costs a browser.
+const TINY_TRACK: u64 = 1_000_000;
 /// How long a report of a slow link counts, or of a CDN without ranges.
 const SLOW_COUNTS: Duration = Duration::from_secs(60);
 /// How long the links of an audience count as slow. With small stripes nobody reports them, so only
@@ -147,8 +150,12 @@ fn better_for(current: u8, mut uplinks: Vec<u64>) -> u8 {
 
 /// The most stripes that a track's segments have enough chunks for.
 fn most_useful(tree: &Tree) -> u8 {
-    let is_slow = tree.track.rate_bps < SLOW_TRACK && !tree.key.track.is_parts();
-    if is_slow { MAX_STRIPES / 2 } else { MAX_STRIPES }
+    match tree.track.rate_bps {
+        _ if tree.key.track.is_parts() => MAX_STRIPES,
+        ..TINY_TRACK => 1,
+        TINY_TRACK..SLOW_TRACK => MAX_STRIPES / 2,
+        _ => MAX_STRIPES,
+    }
 }
 
 impl Forest {
@@ -243,8 +250,9 @@ impl Forest {
     fn least_stripes(&self, current: u8) -> Option<u8> {
         let tree =
             self.watched_trees().max_by_key(|it| it.size()).filter(|it| it.track.measured)?;
+        let most = self.watched_trees().map(most_useful).max()?;
         if self.striping.has_slow_links(self.now) {
-            return self.watched_trees().map(most_useful).max();
+            return Some(most);
         }
         let segments = self.watched_trees().filter(|it| !it.key.track.is_parts());
         let dearest =
@@ -253,7 +261,7 @@ impl Forest {
         let would_be_deep = tree.size() / self.policy.target_roots().max(1) > SHORT_CHAIN;
         let uplinks = || needed(self.uplinks(tree), tree.size());
         let shallow = if would_be_deep { better_for(current, uplinks()) } else { current };
-        Some(shallow.max(carried.clamp(1, MAX_STRIPES)))
+        Some(shallow.min(most).max(carried.clamp(1, MAX_STRIPES)))
     }
 
     /// The peers in a tree that can serve others.

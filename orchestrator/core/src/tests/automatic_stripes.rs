@@ -183,6 +183,16 @@ fn a_slow_stream_gets_four_stripes_at_most_for_narrow_uplinks() {
 }
 
 #[test]
+fn a_stream_with_a_few_chunks_in_a_segment_stays_whole() {
+    let mut world = World::new(draft(None));
+    set_policy(&mut world, &draft(None));
+    world.event(CellEvent::TracksChanged { tracks: vec![info(0, 800_000)] });
+    (1..=12).for_each(|id| world.join(id, Contributor, MBIT));
+    world.run(60);
+    assert_eq!(stripes(&world), 1);
+}
+
+#[test]
 fn narrow_uplinks_of_a_rendition_with_few_viewers_count_too() {
     for (upload, expected) in [(4 * MBIT, 4), (1_500_000, 8)] {
         let mut world = World::new(draft(None));

@@ -380,7 +380,7 @@ impl RelayEngine {
                 link.liveness.on_bytes(now);
             }
             // Further connections help only against loss on a long path, and cost a busy device most.
-            let may_help = !link.liveness.is_near() && !self.overload.lag.is_strained();
+            let may_help = !link.liveness.is_near() && !self.overload.lag.is_loaded();
             if link.on_buffered(bytes, may_help, now) {
                 self.commands.push_back(Command::AddConnections { peer });
             }

@@ -210,7 +210,7 @@ impl RelayEngine {
         // A relay has no viewer to protect.
         if let Some(late) = late.filter(|_| self.config.role != PeerRole::Relay) {
             self.overload.on_timer(late, self.now);
-            self.uplink.lag = self.overload.lag.usual();
+            self.uplink.lag = self.overload.lag;
         }
     }
 

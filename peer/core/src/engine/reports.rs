@@ -71,7 +71,7 @@ impl RelayEngine {
 
     /// Reports parents that keep being late, so that the orchestrator changes the tree. A parent is late
     /// with an object if the CDN had to help, if it has never sent anything, or if it or the object was slow
-    /// and it delivered less than half.
+    /// and it delivered less than half. A loaded device may be the cause itself, unless the parent delivered nothing.
     pub(super) fn judge_parents(&mut self, t: usize, key: ObjectKey) {
         let Some(object) = self.ring.get(&key).filter(|_| key.is_played()) else { return };
         let (descriptor, now) = (object.descriptor(), self.now);
@@ -93,7 +93,8 @@ impl RelayEngine {
             let needed = link.map_or(0, |it| micros(it.pace.interval)) * claims.len() as u64;
             let is_slow = (now > object.wanted_at + target || needed > micros(target) * 2)
                 && pushed * 2 < claims.len();
-            let is_late = is_slow || !has_sent || claims.contains(&Claim::Open);
+            let is_excused = self.overload.lag.is_loaded() && pushed > 0;
+            let is_late = !is_excused && (is_slow || !has_sent || claims.contains(&Claim::Open));
             // A new parent is still catching up.
             let parent = stripe.subscribed.filter(|it| object.arrived >= it.since + target);
             stripe.late_objects =

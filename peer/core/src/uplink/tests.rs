@@ -26,6 +26,8 @@ struct Line {
     download: Duration,
     /// Whether pings are delayed as between two homes with Wi-Fi.
     has_wifi: bool,
+    /// Whether both computers are so busy that pings wait for their processors.
+    has_full_processors: bool,
     /// The usual round trip, if the peer has several neighbours.
     rtt: Option<Duration>,
     /// The bytes to send in each period, and what is left of them.
@@ -57,6 +59,7 @@ impl Line {
             reads: false,
             download: Duration::ZERO,
             has_wifi: false,
+            has_full_processors: false,
             rtt: None,
             segment: u64::MAX,
             unsent: 0,
@@ -78,7 +81,19 @@ impl Line {
     fn lateness(&self) -> Duration {
         let is_busy = self.now.as_millis() % 2_000 < self.busy.as_millis();
         let wifi = [2, 9, 4, 18, 1, 3, 12, 7, 1, 40, 5, 2, 6][self.probes as usize % 13];
-        ((60 + self.probes * 37 % 90) * u32::from(is_busy) + wifi * u32::from(self.has_wifi)) * MS
+        let threads = [0, 70, 35, 160, 45, 90, 20, 240, 60, 110, 40][self.probes as usize % 11];
+        let neighbour = (60 + self.probes * 37 % 90) * u32::from(is_busy);
+        (neighbour
+            + wifi * u32::from(self.has_wifi)
+            + threads * u32::from(self.has_full_processors))
+            * MS
+    }
+
+    /// Makes the timers of both peers 15 ms late, and their pings much later.
+    fn fill_processors(&mut self) {
+        self.has_full_processors = true;
+        (0..100).for_each(|turn| self.uplink.lag.on_timer(15 * MS, 200 * MS * turn));
+        self.neighbour.lag = self.uplink.lag;
     }
 
     /// Puts data into the router's queue, which has room for 200 ms.
@@ -186,6 +201,51 @@ fn a_neighbour_that_is_busy_with_each_segment_does_not_make_the_line_look_slow()
     let spare = line.uplink.spare_bps();
     assert!(spare > 8 * MBIT, "{spare}");
     assert!(line.sent_bits > 40 * 6 * MBIT, "{}", line.sent_bits / 40);
+}
+
+#[test]
+fn a_full_processor_makes_a_line_look_neither_slow_nor_fast() {
+    for carries in [1, 4, 10] {
+        let mut line = Line::new(false, 3 * MBIT, carries * MBIT);
+        line.fill_processors();
+        line.send(20);
+        line.sent_bits = 0;
+        line.send(20);
+        let used = line.sent_bits / (20 * carries * 10_000);
+        let spare = line.uplink.spare_bps() * 100 / (carries * MBIT);
+        assert!((70..=105).contains(&used), "{used} % of {carries} Mbit/s");
+        assert!((70..=120).contains(&spare), "{spare} % at {carries} Mbit/s");
+    }
+}
+
+#[test]
+fn a_loaded_device_claims_what_it_has_sent_and_tries_again_after_a_minute() {
+    let [punctual, mut loaded] = [false, true].map(|is_loaded| {
+        let mut line = Line::new(false, 3 * MBIT, MBIT / 4);
+        if is_loaded {
+            line.fill_processors();
+        }
+        let mut uplink = line.uplink;
+        (uplink.has_queued, uplink.used_at) = (true, Some(Duration::ZERO));
+        for turn in 1..=10 {
+            uplink.is_held = true;
+            uplink.take(8_000, 250 * MS * turn);
+        }
+        uplink
+    });
+    assert_eq!([punctual.spare_bps(), loaded.spare_bps()], [2_625_000, 375_000]);
+    (1..=2).for_each(|turn| loaded.tend(LINE_MEMORY * turn));
+    assert_eq!(loaded.spare_bps(), 2_625_000);
+}
+
+#[test]
+fn an_upload_of_the_viewers_own_is_noticed_on_a_full_processor() {
+    let mut line = Line::new(false, 3 * MBIT, 10 * MBIT);
+    line.fill_processors();
+    line.send(20);
+    line.others = 1_500_000;
+    line.send(5);
+    assert!(line.uplink.rate_bps < 2_500_000, "{}", line.uplink.rate_bps);
 }
 
 #[test]

@@ -27,6 +27,11 @@ impl Throughput {
         }
     }
 
+    /// Doubles the mean until it is forgotten, so that the uplink gets children with which to measure it again.
+    pub(super) fn double(&mut self) {
+        self.time /= 2;
+    }
+
     /// Returns the mean in bit/s, once it is known.
     pub(super) fn bps(&self) -> Option<u64> {
         (self.time >= MEMORY / 20).then(|| self.bytes * 8_000_000 / micros(self.time))

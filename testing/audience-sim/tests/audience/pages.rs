@@ -5,8 +5,10 @@ use espalier_testing_audience_sim::audience::{Delivery, Figures, Scene};
 
 use crate::scene;
 
-/// The speed of the computer on which `hd` and `wifi` filled both cores. It is fitted.
-const SLOW: f64 = 0.42;
+/// The speed of the computer on whose one core `hd` and `wifi` ran, by the encoder's CPU time.
+const SLOW: f64 = 0.73;
+/// The speed of the one that ran `visits` in sixteen homes. It is fitted.
+const CROWDED: f64 = 0.76;
 
 /// Checks the median of three seeds against that of real browsers. `docs/internals/simulators.md` has the commands
 /// that measure them. A change to the engines needs new measurements.
@@ -24,7 +26,8 @@ fn short_visits_with_cpu_time_to_spare() {
 
 #[test]
 fn short_visits_on_a_full_cpu() {
-    resembles_browsers(scene("visits").with_homes(16), Figures::total_offload, 32.3, 10.0);
+    let crowd = scene("visits").with_homes(16).with_speed(CROWDED);
+    resembles_browsers(crowd, Figures::total_offload, 8.5, 10.0);
 }
 
 #[test]
@@ -34,7 +37,8 @@ fn hd_with_cpu_time_to_spare() {
 
 #[test]
 fn hd_on_a_full_cpu() {
-    resembles_browsers(scene("browsers-hd").with_speed(SLOW), Figures::offload, 1.7, 5.0);
+    let overloaded = scene("browsers-hd").with_cores(1).with_speed(SLOW);
+    resembles_browsers(overloaded, Figures::offload, 1.8, 5.0);
 }
 
 #[test]
@@ -44,7 +48,15 @@ fn wifi_with_cpu_time_to_spare() {
 
 #[test]
 fn wifi_on_a_full_cpu() {
-    resembles_browsers(scene("browsers-wifi").with_speed(SLOW), Figures::offload, -1.1, 5.0);
+    let overloaded = scene("browsers-wifi").with_cores(1).with_speed(SLOW);
+    resembles_browsers(overloaded, Figures::offload, -5.8, 5.0);
+}
+
+#[test]
+fn pages_go_on_sharing_when_their_cpu_is_just_full() {
+    let crowd = scene("visits").with_cores(1).run_all(&(1..4), Delivery::Espalier);
+    assert!(crowd.cores_busy() > 0.9, "{}", crowd.cores_busy());
+    assert!(crowd.total_offload() > 45.0, "{}", crowd.total_offload());
 }
 
 #[test]

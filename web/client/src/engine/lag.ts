@@ -1,5 +1,5 @@
 /** How late the engine's own timers are, as `peer/core/src/lag.rs` describes. Times are in ms. */
-import { BUSY, LONGEST, MEMORY, STRAINED } from "../constants/core/lag.js";
+import { BUSY, LOADED, LONGEST, MEMORY, MOST_SLACK, STRAINED } from "../constants/core/lag.js";
 import { Windowed } from "./windowed.js";
 
 export class Lag {
@@ -21,6 +21,15 @@ export class Lag {
   /** The highest lag of the last seconds. The player waits as long, because it shares the engine's thread. */
   get worst(): number {
     return this.#worst.best ?? 0;
+  }
+
+  /** By how much the processor may delay a message. */
+  get slack(): number {
+    return Math.min(Math.floor(this.usual ** 2 * 2), MOST_SLACK);
+  }
+
+  get isLoaded(): boolean {
+    return this.usual > LOADED;
   }
 
   get isStrained(): boolean {

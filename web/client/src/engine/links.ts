@@ -321,7 +321,7 @@ export function onBuffered(e: RelayEngine, peer: string, bytes: number): void {
     link.liveness.onBytes(e.now);
   }
   // Further connections help only against loss on a long path, and cost a busy device most.
-  const mayHelp = !link.liveness.isNear && !e.overload.lag.isStrained;
+  const mayHelp = !link.liveness.isNear && !e.overload.lag.isLoaded;
   if (link.onBuffered(bytes, mayHelp, e.now)) e.commands.push({ type: "add_connections", peer });
 }
 

@@ -20,7 +20,8 @@ export class Overload {
   }
 
   /** Records how long a neighbour took to answer a ping. A silence is an outage, and ends the row. */
-  onAnswer(waited: number, now: number): void {
+  onAnswer(took: number, now: number): void {
+    const waited = took - this.lag.slack * 4;
     const isLate = waited >= PING_AGAIN_AFTER && waited < SILENT_AFTER;
     this.#lateAnswers = isLate ? [this.#lateAnswers[0] ?? now, now] : [];
   }

@@ -46,7 +46,8 @@ export function reportSources(e: RelayEngine, track: Track): void {
 
 /**
  * Reports parents that keep being late. A parent is late with an object if the CDN had to help, if it
- * has never sent anything, or if it or the object was slow and it delivered less than half.
+ * has never sent anything, or if it or the object was slow and it delivered less than half. A loaded device may
+ * be the cause itself, unless the parent delivered nothing.
  */
 export function judgeParents(e: RelayEngine, track: Track, object: RingObject): void {
   const { key, descriptor } = object;
@@ -60,7 +61,9 @@ export function judgeParents(e: RelayEngine, track: Track, object: RingObject): 
     const pushed = claims.filter((claim) => claim === PUSHED).length;
     const { interval = 0, dataAt } = e.links.get(peer)?.pace ?? {};
     const isSlow = Math.max(e.now - object.wantedAt, (interval * claims.length) / 2) > track.target;
-    const isLate = (isSlow && pushed * 2 < claims.length) || !dataAt || claims.includes(OPEN);
+    const isExcused = e.overload.lag.isLoaded && pushed > 0;
+    const isLate =
+      !isExcused && ((isSlow && pushed * 2 < claims.length) || !dataAt || claims.includes(OPEN));
     // A new parent is still catching up.
     stripe.lateObjects =
       isLate && object.arrived >= since + track.target ? stripe.lateObjects + 1 : 0;

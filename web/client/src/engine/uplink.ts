@@ -36,6 +36,7 @@ import { TICK, TIMED } from "../constants/core/uplink/nonce.js";
 import { MEMORY } from "../constants/core/uplink/throughput.js";
 import { TOLERANCE } from "../constants/core/uplink/unanswered.js";
 import { CHUNK_SIZE } from "../constants/media/limits.js";
+import { Lag } from "./lag.js";
 import { TokenBucket } from "./pacer.js";
 import { Windowed } from "./windowed.js";
 
@@ -104,7 +105,7 @@ export class Uplink {
 
   constructor(
     private readonly isLimited: boolean,
-    private readonly lag = { isThrottled: false, usual: 0 },
+    private readonly lag = new Lag(),
   ) {}
 
   /** Sets the upload that the peer has offered to the orchestrator. */
@@ -142,10 +143,7 @@ export class Uplink {
   #setRate(rate: number, now: number): void {
     const most = this.isLimited || this.#offer === 0 ? this.#offer : Infinity;
     this.#rate = Math.min(Math.max(rate, LOWEST), most);
-    const { isThrottled, usual } = this.lag;
-    const atOnce = isThrottled
-      ? AT_ONCE_THROTTLED
-      : AT_ONCE + Math.floor(Math.min(usual, TARGET) * 2);
+    const atOnce = this.lag.isThrottled ? AT_ONCE_THROTTLED : AT_ONCE + (this.lag.slack >> 1);
     const burst = Math.floor((this.#rate * atOnce) / 8_000);
     if (this.pacer.rateBps === 0) this.pacer = new TokenBucket(this.#rate, burst, now);
     else this.pacer.configure(this.#rate, burst, now);
@@ -154,14 +152,15 @@ export class Uplink {
 
   /**
    * The rate that the uplink can spare. Once data has waited, it is an eighth below the best rate, which
-   * is a little more than the line carries. A line that varies counts with its mean.
+   * is a little more than the line carries. A line that varies counts with its mean, and so does that of a loaded device.
    */
   get spareBps(): number {
     const best = this.#best.best ?? this.#rate;
     const isAtLimit = this.isLimited && best === this.#offer;
     const { bytes, time } = this.#throughput;
     const mean = time < MEMORY / 20 ? best : (bytes * 8_400) / time;
-    const spare = Math.min(Math.floor(Math.max(mean, best / 2)), Math.floor(best / 8) * 7);
+    const least = best / (this.lag.isLoaded ? 8 : 2);
+    const spare = Math.min(Math.floor(Math.max(mean, least)), Math.floor(best / 8) * 7);
     return this.#hasQueued && !isAtLimit ? spare : best;
   }
 
@@ -192,7 +191,7 @@ export class Uplink {
 
   /** The size of the messages into which chunks are divided. */
   get fragment(): number {
-    const fitting = Math.max(this.#rate * LONGEST_MESSAGE, 1);
+    const fitting = Math.max(this.#rate * Math.max(LONGEST_MESSAGE, this.lag.slack >> 1), 1);
     const fragments = Math.ceil((CHUNK_SIZE * 8_000) / fitting);
     return Math.ceil(CHUNK_SIZE / Math.min(Math.max(fragments, 1), MOST_FRAGMENTS));
   }
@@ -240,7 +239,8 @@ export class Uplink {
     this.#received = 0;
     this.pacer.take(bytes, now);
     this.#sent += bytes;
-    if (this.#wasFull) this.#note(bytes, now - this.#sentAt);
+    if (this.#wasFull || (this.#hasQueued && this.lag.isLoaded))
+      this.#note(bytes, now - this.#sentAt);
     this.#sentAt = now;
     this.#isHeld = false;
   }
@@ -278,7 +278,7 @@ export class Uplink {
   /** Returns the nonce of a ping that is sent now, on a link with this round trip. */
   ping(rtt: number | undefined, now: number): bigint {
     let number = ~++this.#pings >>> 0;
-    this.#nextPing = now + PING_INTERVAL;
+    this.#nextPing = now + PING_INTERVAL + this.lag.slack * 4;
     if (this.#wantsProbe(now)) {
       if (this.#probe) this.#learn(this.#probe, SILENT_AFTER, now);
       number = ++this.#probes >>> 0;
@@ -288,7 +288,7 @@ export class Uplink {
       this.#usedAt ??= now;
     }
     if (rtt !== undefined && (this.#hasQueued || this.isSlow))
-      this.#unanswered.push([number, now + rtt + TOLERANCE + this.lag.usual * 2]);
+      this.#unanswered.push([number, now + rtt + TOLERANCE + this.lag.slack * 2]);
     return join(TIMED, number);
   }
 
@@ -313,9 +313,11 @@ export class Uplink {
   /** Forgets what was learned about a busy line if little was sent for a while. */
   tend(now: number): void {
     this.#restart(now);
-    if (this.#rate >= this.#first || now < (this.#usedAt ?? now) + LINE_MEMORY) return;
+    const isLow = this.#rate < this.#first;
+    if (!(isLow || this.lag.isLoaded) || now < (this.#usedAt ?? now) + LINE_MEMORY) return;
     this.#usedAt = now;
-    this.#setRate(Math.min(Math.max(this.#proven, this.#rate * 2), this.#first), now);
+    if (this.lag.isLoaded) this.#throughput.time /= 2;
+    if (isLow) this.#setRate(Math.min(Math.max(this.#proven, this.#rate * 2), this.#first), now);
   }
 
   /**
@@ -350,13 +352,12 @@ export class Uplink {
       noteWay(nonce, probe.at, shortest, now),
       now - probe.at - SILENT_AFTER / 2,
     );
-    const waits = Math.max(0, waited - Math.min(this.lag.usual * 2, PING_INTERVAL));
-    // Neighbours on narrow lines read nearly all the time, and would hide this viewer's own queue.
-    if (
-      !saysReading(nonce) ||
-      waits <= TARGET + this.#noise ||
-      (this.#isCautious && waits > READING)
-    )
+    const { slack, isLoaded } = this.lag;
+    const waits = Math.max(0, waited - slack);
+    if (isLoaded && !this.#isCautious && waited > TARGET + slack / 2) this.#hasWaited = false;
+    // Neighbours that are busy or on narrow lines say so all the time, and would hide this viewer's own queue.
+    const isUnsure = this.#isCautious || isLoaded;
+    if (!saysReading(nonce) || waits <= TARGET + this.#noise || (isUnsure && waits > READING))
       this.#learn(probe, waits, now);
   }
 

@@ -19,7 +19,7 @@ import {
  * A page is too busy if it waits for a whole segment with this lag, or for half of one with twice as much. Only a page
  * needs this rule, because its viewer shares a thread with the player.
  */
-const BUSY_LAG = 12;
+const BUSY_LAG = 30;
 /** How long it then plays without the tree at least. */
 const BUSY_PAUSE = 20_000;
 
@@ -104,7 +104,7 @@ export class Participation {
   }
 
   /**
-   * Records how long a request has waited for the tree, on a page whose timers are usually so late. Either alone does
+   * Records how long a request has waited for the tree or the CDN, on a page whose timers are usually so late. Either alone does
    * no harm. Each viewer has its own `tolerance` from 1 to 2, so that they do not all leave and return at once.
    */
   waited(now: number, ms: number, lag: number, tolerance: number): void {

@@ -172,8 +172,10 @@ export class ProxyEngine {
 
   /** Learns from the CDN's response to a request, whose body took `bodyMs`. */
   fetched(request: PlayerRequest, bytes: number, bodyMs: number, now: number): Uses {
-    const { track, delivery, endedAt = now, wasStarting } = this.#exchanges.get(request) ?? {};
-    if (!track || !delivery) return {};
+    const exchange = this.#exchanges.get(request);
+    if (!exchange?.track || !exchange.delivery) return {};
+    const { track, delivery, endedAt, wasStarting } = exchange;
+    this.#judgeLoad(exchange, now);
     if (track.kind === "variant") this.handle(["downloaded", bytes, now - endedAt, bodyMs], now);
     const { sharesShifted, isUnread } = this.reception;
     const isEvidence = !delivery.isSettled && (sharesShifted || !isUnread);
@@ -426,13 +428,19 @@ export class ProxyEngine {
       return;
     }
     this.#learn(exchange, track, delivery, outcome);
-    if (!sparesCdn && !isShifted)
-      this.participation.waited(now, now - exchange.beganAt, viewer.lag.usual, this.tolerance);
+    this.#judgeLoad(exchange, now);
     const { sent, tail, match } = delivery;
     // Only the rest of a late segment is fetched, because the connection has no room for bytes twice.
     if (outcome === "late" && sent > 0)
       this.#order(["complete", request, { sent, tail, total: match.object?.length ?? 0 }]);
     else this.#end(exchange, outcome === "tree" ? "end" : "cdn");
+  }
+
+  /** A page that lags must leave even while its player downloads by itself, because it serves children meanwhile. */
+  #judgeLoad({ beganAt, delivery }: Exchange, now: number): void {
+    const { admission, viewer } = this.#context;
+    if (!admission.sparesCdn && !delivery?.source.isShifted)
+      this.participation.waited(now, now - beganAt, viewer.lag.usual, this.tolerance);
   }
 
   #end(exchange: Exchange, type: "end" | "cdn"): void {

@@ -71,7 +71,6 @@ export class EngineShell {
   #reports: ReturnType<typeof setInterval> | undefined;
   /** The time until the first complete segment, in ms, or 0 if there is none yet. */
   #joinMs = 0;
-  #mismatches = 0;
   /** Resolves when the engine has got all hashes that it has asked for so far, in order. */
   #hashed = Promise.resolve();
   #closed = false;
@@ -312,18 +311,6 @@ export class EngineShell {
       this.#fetcher.tracks = publication.header.tracks;
     if (publication.type === "complete" && isPlayed(publication.object))
       this.#joinMs ||= Math.ceil(this.#now());
-    if (publication.type !== "lost" || this.#mismatches === this.counters.originMismatches) return;
-    this.#mismatches = this.counters.originMismatches;
-    if (!this.#engine.hasPlayer) this.#publishUnverified(publication.object).catch(() => undefined);
-  }
-
-  /** Fetches an object that differs from its signed bytes, for a page that does not use the CDN itself. */
-  async #publishUnverified(object: ObjectKey): Promise<void> {
-    const descriptor = this.#engine.ring.get(object)?.descriptor;
-    if (!descriptor) return;
-    const bytes = await this.#fetcher.whole(descriptor);
-    this.counters.bytesFromCdn += bytes.length;
-    if (!this.#closed) this.options.onPublication?.({ type: "unverified", object, body: [bytes] });
   }
 
   #onMessage(message: NodeMessage): void {

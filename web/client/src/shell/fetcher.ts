@@ -10,6 +10,7 @@ import type { FetchUpdate } from "../engine/types.js";
 import { elsewhere } from "../media/backups.js";
 import { isInParts, type ByteRange, type ObjectKey } from "../media/object.js";
 import type { Descriptor, MasterTrack } from "../media/statement.js";
+import type { EspalierOptions } from "../options.js";
 import { RetryLimiter, serverOf, type Outcome } from "./retry-limiter.js";
 
 /** Shorter bodies, in bytes, are not used to measure the rate, because latency dominates them. */
@@ -35,14 +36,6 @@ export class Fetcher {
     const abort = new AbortController();
     this.#running.set(id, abort);
     void this.#run(id, uri, range, object, abort.signal);
-  }
-
-  /** Fetches an object without the engine. */
-  async whole({ key, uri, byteRange: range }: Descriptor): Promise<Uint8Array> {
-    const answer = await this.request(await this.resolve(uri, key), { headers: headersFor(range) });
-    if (!answer.ok) throw new Error(`status ${answer.status}`);
-    const skipped = answer.status === 206 ? 0 : range?.offset;
-    return new Uint8Array(await answer.arrayBuffer(), skipped, range?.length);
   }
 
   cancel(id: number): void {
@@ -128,6 +121,17 @@ export class Fetcher {
     }
     throw failure;
   }
+}
+
+/** Fetches an object without an engine. */
+export async function fetchWhole(
+  { key, uri, byteRange: range }: Descriptor,
+  { resolve, request = fetch }: Pick<EspalierOptions, "resolve" | "request">,
+): Promise<Uint8Array> {
+  const answer = await request((await resolve?.(uri, key)) ?? uri, { headers: headersFor(range) });
+  if (!answer.ok) throw new Error(`status ${answer.status}`);
+  const skipped = answer.status === 206 ? 0 : range?.offset;
+  return new Uint8Array(await answer.arrayBuffer(), skipped, range?.length);
 }
 
 const headersFor = (range: ByteRange | undefined): HeadersInit =>

@@ -221,7 +221,7 @@ pub(super) fn late_answers() -> Value {
     let mut script = Script::under_parent(name, &[]);
     let pong = hex(&Ping::Pong(0).encode());
     for step in 0..8 {
-        script.idle(900).step(json!({ "type": "ping", "peer": id(PARENT), "hex": pong }));
+        script.idle(1_200).step(json!({ "type": "ping", "peer": id(PARENT), "hex": pong }));
         script.statement(PARENT, &format!("s{}", 3 + step / 2));
     }
     script.done()

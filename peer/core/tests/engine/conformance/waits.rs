@@ -8,7 +8,14 @@ use super::schedule::times;
 use super::script::{CHILD, CHUNK, LENGTH, NEIGHBOUR, PARENT, Script, id, segment};
 
 pub(super) fn all() -> Vec<Value> {
-    vec![late_parent(), no_hello(), cut_short(), never_signed()]
+    vec![
+        late_parent(),
+        slow_parent(false),
+        slow_parent(true),
+        no_hello(),
+        cut_short(),
+        never_signed(),
+    ]
 }
 
 fn late_parent() -> Value {
@@ -29,6 +36,37 @@ fn late_parent() -> Value {
 #[test]
 fn a_late_parent_is_reported_once_while_the_planner_reacts() {
     assert_eq!(times(&late_parent(), &format!("link {} late", id(PARENT))).len(), 1);
+}
+
+/// The parent delivers one chunk of each segment, and the CDN the rest.
+fn slow_parent(lags: bool) -> Value {
+    let name = match lags {
+        true => "a viewer that lags does not report a parent that delivers a part of each segment",
+        false => "a punctual viewer reports a parent that delivers a part of each segment",
+    };
+    let mut script = Script::new(name);
+    script.step(json!({ "type": "welcome" })).assign(json!(id(PARENT)), &[CHILD]).link(PARENT);
+    script.statement(PARENT, "master").statement(PARENT, "header");
+    script.statement(PARENT, "s1").data(PARENT, 1, 0).data(PARENT, 1, 1).data(PARENT, 1, 2);
+    for (fetch, sequence) in (1..).zip(2..=6) {
+        match lags {
+            true => script.idle_with(PARENT, 1_250).idle_in_steps(750, 750),
+            false => script.idle_with(PARENT, 2_000),
+        };
+        script.statement(PARENT, &format!("s{sequence}")).data(PARENT, sequence, 0);
+        script.frame(PARENT, &Frame::Unavailable { object: segment(sequence) });
+        script
+            .started(fetch, true)
+            .body(fetch, sequence, CHUNK, LENGTH - CHUNK)
+            .fetch(fetch, "end");
+    }
+    script.done()
+}
+
+#[test]
+fn a_viewer_that_lags_does_not_blame_a_parent_that_delivers_something() {
+    let late = format!("link {} late", id(PARENT));
+    assert_eq!([false, true].map(|lags| times(&slow_parent(lags), &late).len()), [1, 0]);
 }
 
 fn no_hello() -> Value {
