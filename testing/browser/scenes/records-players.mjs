@@ -11,7 +11,11 @@ async function watch(stage, say, name, open, origin) {
   await playOn(tabs, 12);
   await playOn(tabs.slice(1), 1);
   // The adapter has a bitrate only from a master playlist.
-  const told = await tabs[0].evaluate(() => (window.player ?? window.espalier).state());
+  const told = await tabs[0].evaluate(() =>
+    window.player
+      ? { latencyMs: window.player.statistics(window.hls).latency * 1_000 }
+      : window.espalier.state(),
+  );
   assert.ok(
     (told.bitrate > 0 || name.includes("adapter")) && told.latencyMs > 0 && told.firstFrameMs !== 0,
     JSON.stringify(told),
