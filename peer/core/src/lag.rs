@@ -40,9 +40,9 @@ impl Lag {
         self.usual
     }
 
-    /// Returns by how much the processor may delay a message: in milliseconds, twice the square of the lag.
+    /// Returns by how much a loaded processor may delay a message: in milliseconds, twice the square of the lag.
     pub(crate) fn slack(&self) -> Duration {
-        let ms = self.usual.as_micros().pow(2) * 2 / 1_000_000;
+        let ms = self.usual.as_micros().pow(2) * 2 / 1_000_000 * u128::from(self.is_loaded());
         u64::try_from(ms).map_or(MOST_SLACK, Duration::from_millis).min(MOST_SLACK)
     }
 
@@ -84,9 +84,9 @@ mod tests {
     }
 
     #[test]
-    fn the_slack_is_small_on_an_idle_device_and_limited_on_a_full_one() {
+    fn the_slack_is_zero_on_an_idle_device_and_limited_on_a_full_one() {
         let slack = |late| after(&[(late, 200)], 100).slack().as_millis();
-        assert_eq!([0, 1, 3, 5, 10, 200].map(slack), [0, 1, 17, 49, 100, 100]);
+        assert_eq!([0, 1, 3, 5, 10, 200].map(slack), [0, 0, 0, 49, 100, 100]);
     }
 
     #[test]

@@ -266,7 +266,7 @@ impl Uplink {
     fn set_rate(&mut self, rate_bps: u64, now: Duration) {
         let most = if self.is_limited || self.offer_bps == 0 { self.offer_bps } else { u64::MAX };
         self.rate_bps = rate_bps.max(LOWEST).min(most);
-        let at_once = AT_ONCE + self.lag.slack() / 2;
+        let at_once = AT_ONCE + (self.lag.usual().min(TARGET) * 2).max(self.lag.slack() / 2);
         let at_once = u128::from(self.rate_bps) * at_once.as_millis() / 8_000;
         let burst = u64::try_from(at_once).unwrap_or(u64::MAX);
         if self.pacer.rate_bps() == 0 {
@@ -414,7 +414,7 @@ impl Uplink {
         // The numbers of probes rise, and those of the other pings fall.
         let number = if self.wants_probe(now) { self.probe(now) } else { !self.pings };
         if let Some(rtt) = rtt.filter(|_| self.has_queued || self.is_slow()) {
-            self.unanswered.add(number, now + rtt + self.lag.slack() * 2);
+            self.unanswered.add(number, now + rtt + self.lag.usual().max(self.lag.slack()) * 2);
         }
         timed(number.into())
     }
@@ -511,7 +511,8 @@ impl Uplink {
         let Some(probe) = self.probe.take_if(|probe| probe.number == number) else {
             return;
         };
-        let own = self.scheduling.best(Duration::max).unwrap_or_default().max(self.lag.slack());
+        let own = self.scheduling.best(Duration::max).unwrap_or_default();
+        let own = own.max(self.lag.usual() * 2).max(self.lag.slack());
         // The shortest way of a new link may include a queue, but no path has so long a round trip.
         let waited = note_way(nonce, probe.at, shortest, now)
             .max(now.saturating_sub(probe.at + SILENT_AFTER / 2));

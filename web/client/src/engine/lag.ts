@@ -23,9 +23,9 @@ export class Lag {
     return this.#worst.best ?? 0;
   }
 
-  /** By how much the processor may delay a message. */
+  /** By how much a loaded processor may delay a message. */
   get slack(): number {
-    return Math.min(Math.floor(this.usual ** 2 * 2), MOST_SLACK);
+    return this.isLoaded ? Math.min(Math.floor(this.usual ** 2 * 2), MOST_SLACK) : 0;
   }
 
   get isLoaded(): boolean {

@@ -143,7 +143,10 @@ export class Uplink {
   #setRate(rate: number, now: number): void {
     const most = this.isLimited || this.#offer === 0 ? this.#offer : Infinity;
     this.#rate = Math.min(Math.max(rate, LOWEST), most);
-    const atOnce = this.lag.isThrottled ? AT_ONCE_THROTTLED : AT_ONCE + (this.lag.slack >> 1);
+    const { isThrottled, usual, slack } = this.lag;
+    const atOnce = isThrottled
+      ? AT_ONCE_THROTTLED
+      : AT_ONCE + Math.floor(Math.max(Math.min(usual, TARGET) * 2, slack / 2));
     const burst = Math.floor((this.#rate * atOnce) / 8_000);
     if (this.pacer.rateBps === 0) this.pacer = new TokenBucket(this.#rate, burst, now);
     else this.pacer.configure(this.#rate, burst, now);
@@ -288,7 +291,10 @@ export class Uplink {
       this.#usedAt ??= now;
     }
     if (rtt !== undefined && (this.#hasQueued || this.isSlow))
-      this.#unanswered.push([number, now + rtt + TOLERANCE + this.lag.slack * 2]);
+      this.#unanswered.push([
+        number,
+        now + rtt + TOLERANCE + Math.max(this.lag.usual, this.lag.slack) * 2,
+      ]);
     return join(TIMED, number);
   }
 
@@ -352,8 +358,8 @@ export class Uplink {
       noteWay(nonce, probe.at, shortest, now),
       now - probe.at - SILENT_AFTER / 2,
     );
-    const { slack, isLoaded } = this.lag;
-    const waits = Math.max(0, waited - slack);
+    const { usual, slack, isLoaded } = this.lag;
+    const waits = Math.max(0, waited - (slack || usual * 2));
     if (isLoaded && !this.#isCautious && waited > TARGET + slack / 2) this.#hasWaited = false;
     // Neighbours that are busy or on narrow lines say so all the time, and would hide this viewer's own queue.
     const isUnsure = this.#isCautious || isLoaded;

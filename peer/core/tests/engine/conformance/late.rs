@@ -70,8 +70,7 @@ fn an_overdue_pong_stops_data_but_not_pings() {
     let pings = [" 1074696d650000", " 1074696d65ffff"].map(|nonce| times(&case, nonce));
     let mut pings = pings.concat();
     pings.sort_unstable();
-    // The steps of 50 ms make the engine lag, so its pings become rarer.
-    assert!(pings.ends_with(&[300, 450, 600]), "{pings:?}");
+    assert!(pings.ends_with(&[300, 400, 500, 600]), "{pings:?}");
 }
 
 #[test]
