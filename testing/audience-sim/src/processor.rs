@@ -2,6 +2,9 @@
 //!
 //! A thread does its jobs in order. It keeps a core for a time slice, and then waits behind the other threads that
 //! have work. So on a full CPU, even a short job waits, and does so again at each thread that it passes.
+//!
+//! Linux first divides a full CPU equally among sessions, and each browser of the comparison has its own. So a
+//! parent gets no more time than a viewer without children, although more of its threads have work.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -45,6 +48,13 @@ pub(crate) enum Thread {
 
 pub(crate) type ThreadId = (PeerId, Thread);
 
+/// Stands for the session of all programs that are not browsers.
+pub(crate) const OTHERS: PeerId = PeerId(0);
+
+fn session_of((page, thread): ThreadId) -> PeerId {
+    if thread == Thread::Line { OTHERS } else { page }
+}
+
 /// CPU time, and what happens when it has been spent.
 #[derive(Debug)]
 pub(crate) struct Work {
@@ -71,6 +81,10 @@ pub(crate) struct Processor {
     /// The jobs of the threads that run or wait for a core.
     jobs: BTreeMap<ThreadId, VecDeque<Job>>,
     waiting: VecDeque<ThreadId>,
+    /// The time that each session has had. One that was idle is taken to have had nearly the `level`.
+    shares: BTreeMap<PeerId, Duration>,
+    /// The highest share with which a session has got a core.
+    level: Duration,
     /// Whether it also runs the programs that delay the lines.
     pub(crate) delays_lines: bool,
     /// The time for which its cores have worked.
@@ -78,8 +92,23 @@ pub(crate) struct Processor {
 }
 
 impl Processor {
-    pub(crate) fn has_work(&self, thread: ThreadId) -> bool {
-        self.jobs.contains_key(&thread)
+    fn share(&mut self, thread: ThreadId) -> &mut Duration {
+        self.shares.entry(session_of(thread)).or_default()
+    }
+
+    fn wake(&mut self, thread: ThreadId) {
+        let least = self.level.saturating_sub(SLICE);
+        let share = self.share(thread);
+        *share = least.max(*share);
+        self.waiting.push_back(thread);
+    }
+
+    /// Takes the thread that has waited longest in the session that has had the least time.
+    fn next(&mut self) -> Option<ThreadId> {
+        let shares = self.waiting.iter().map(|thread| self.shares[&session_of(*thread)]);
+        let (share, place) = shares.zip(0..).min()?;
+        self.level = self.level.max(share);
+        self.waiting.remove(place)
     }
 }
 
@@ -90,6 +119,8 @@ impl Network {
             idle_cores: cores,
             jobs: BTreeMap::new(),
             waiting: VecDeque::new(),
+            shares: BTreeMap::new(),
+            level: Duration::ZERO,
             delays_lines: false,
             busy: Duration::ZERO,
         });
@@ -107,11 +138,13 @@ impl Network {
             return jobs.push_back(job);
         }
         processor.jobs.insert(thread, VecDeque::from([job]));
-        if processor.idle_cores == 0 {
-            return processor.waiting.push_back(thread);
+        processor.wake(thread);
+        if processor.idle_cores > 0
+            && let Some(next) = processor.next()
+        {
+            processor.idle_cores -= 1;
+            self.at(self.now, Action::new(move |network| network.run_thread(id, next, SLICE)));
         }
-        processor.idle_cores -= 1;
-        self.at(self.now, Action::new(move |network| network.run_thread(id, thread, SLICE)));
     }
 
     /// Lets a thread that has a core go on for the rest of its slice.
@@ -126,6 +159,7 @@ impl Network {
         let needed = cost.div_f64(processor.speed);
         let spent = needed.min(slice);
         processor.busy += spent;
+        *processor.share(thread) += spent;
         let rest = Work { cost: (needed - spent).mul_f64(processor.speed), then };
         let end = move |network: &mut Network| network.go_on(id, thread, rest, slice - spent);
         self.at(self.now + spent, Action::new(end));
@@ -145,7 +179,7 @@ impl Network {
         } else {
             return self.run_thread(id, thread, slice);
         }
-        match processor.waiting.pop_front() {
+        match processor.next() {
             Some(next) => self.run_thread(id, next, SLICE),
             None => processor.idle_cores += 1,
         }
@@ -160,17 +194,17 @@ mod tests {
     use super::*;
     use crate::{MS, Origin};
 
-    /// Returns when each of some jobs ends, in µs. Each has its page and its cost in µs.
-    fn ends(hardware: Hardware, jobs: &[(u64, u64)]) -> Vec<u128> {
+    /// Returns when each of some jobs ends, in µs. Each has its page, its thread and its cost in µs.
+    fn ends(hardware: Hardware, jobs: &[(u64, Thread, u64)]) -> Vec<u128> {
         let mut network = Network::new(Origin::new(0, false));
         let processor = network.add_processor(hardware);
         let ends = Rc::new(RefCell::new(vec![0; jobs.len()]));
-        for (number, (page, cost)) in jobs.iter().enumerate() {
+        for (number, (page, thread, cost)) in jobs.iter().enumerate() {
             let ends = Rc::clone(&ends);
             let then =
                 Action::new(move |network| ends.borrow_mut()[number] = network.now.as_micros());
             let work = Work { cost: Duration::from_micros(*cost), then };
-            network.submit(processor, (PeerId(*page), Thread::Main), Job::Known(work));
+            network.submit(processor, (PeerId(*page), *thread), Job::Known(work));
         }
         network.run_for(100 * MS);
         ends.take()
@@ -186,7 +220,14 @@ mod tests {
             (cores(1), [(1, 3_000), (2, 3_000)], [4_500, 6_000]),
             (Hardware { cores: 2, speed: 0.5 }, [(1, 6_000), (2, 100)], [12_000, 200]),
         ] {
+            let jobs = jobs.map(|(page, cost)| (page, Thread::Main, cost));
             assert_eq!(ends(hardware, &jobs), expected, "{hardware:?}, {jobs:?}");
         }
+    }
+
+    #[test]
+    fn a_page_with_two_busy_threads_gets_half_of_a_core_beside_another() {
+        let jobs = [(1, Thread::Main, 9_000), (1, Thread::WebRtc, 9_000), (2, Thread::Main, 6_000)];
+        assert_eq!(ends(Hardware { cores: 1, speed: 1.0 }, &jobs), [22_500, 24_000, 12_000]);
     }
 }

@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
-use espalier_peer_core::PeerId;
-
 use super::scenes::{Ingredient, Scene};
 use crate::action::Action;
 use crate::network::Network;
-use crate::processor::{Hardware, Job, ProcessorId, Thread, ThreadId, Work};
+use crate::processor::{Hardware, Job, OTHERS, ProcessorId, Thread, ThreadId, Work};
 
 /// These are assumed. Their video costs a page nothing, because they decode it in hardware.
 pub(super) const COMPUTER: Hardware = Hardware { cores: 4, speed: 1.5 };
@@ -48,15 +46,13 @@ impl Machine {
         let threads = [Thread::Main, Thread::Network, Thread::Media];
         for thread in threads {
             let share = self.others / threads.len() as f64;
-            occupy(processor, (PeerId(0), thread), share, network);
+            occupy(processor, (OTHERS, thread), share, network);
         }
     }
 }
 
-/// Gives a thread its work of one [`FRAME`]. If it is behind, it drops that.
+/// Gives a thread its work of one [`FRAME`]. Encoders and decoders that are behind skip nothing.
 pub(super) fn occupy(processor: ProcessorId, thread: ThreadId, share: f64, network: &mut Network) {
-    if !network.processor(processor).has_work(thread) {
-        let work = Work { cost: FRAME.mul_f64(share), then: Action::nothing() };
-        network.submit(processor, thread, Job::Known(work));
-    }
+    let work = Work { cost: FRAME.mul_f64(share), then: Action::nothing() };
+    network.submit(processor, thread, Job::Known(work));
 }
