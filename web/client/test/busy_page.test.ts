@@ -56,6 +56,35 @@ test.each([
   expect(supply.proxy.participation.unused).toBe(unused);
 });
 
+test.each([
+  ["keeps up", 25, { behind: 0, buffer: 500 }, undefined],
+  ["stays far from live with a full buffer", 25, { behind: 20_000, buffer: 10_000 }, undefined],
+  ["catches up, with punctual timers", 3, { behind: 20_000, buffer: 0 }, undefined],
+  ["falls behind, with late timers", 25, { behind: 6_000, buffer: 500 }, "busy"],
+])("a page whose player %s stays in the tree, or not", async (_, usual, player, unused) => {
+  const { ask, viewer, sign, hold, supply } = tree();
+  viewer.lag.usual = usual;
+  hold(sign(36));
+  const { replies } = ask(urlOf(36), player);
+  await pass(0);
+  expect(replies.at(-1)).toEqual({ type: "end" });
+  expect(supply.proxy.participation.unused).toBe(unused);
+});
+
+test("a busy page pauses twice as long after each short try, and briefly after a long one", () => {
+  const participation = Object.assign(new Participation(), { segmentMs: 2_000 });
+  let now = 0;
+  const pauses = [0, 4, 4, 4, 4, 4, 600].map((seconds) => {
+    const leftAt = (now += seconds * 1_000);
+    // The tree and the CDN both answer the last request late.
+    participation.waited(now, 2_000, 100, 1);
+    participation.waited(now, 2_000, 100, 1);
+    while (participation.poll(now, false)) participation.requestedAt = now += 2_000;
+    return (now - leftAt) / 1_000;
+  });
+  expect(pauses).toEqual([20, 40, 80, 160, 300, 300, 20]);
+});
+
 test("a busy page tries again after a pause of its own, whatever happens to the stream", () => {
   const returns = [1, 1.5].map((tolerance) => {
     const participation = Object.assign(new Participation(), { segmentMs: 2_000 });

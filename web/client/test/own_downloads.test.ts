@@ -16,7 +16,7 @@ const bytesOf = (sequence: number) =>
   Uint8Array.from({ length: LENGTH }, (_, at) => (sequence * 13 + at) % 251);
 
 /** A root with a child. It knows three segments, and its player has downloaded this one by itself. */
-function root(fetched: bigint) {
+function root(fetched: bigint, lag = 0) {
   const engine = new RelayEngine(browserConfig("0000000000000010", "demo", false));
   const tell = (event: Event) => {
     engine.handle(event, engine.now);
@@ -46,6 +46,7 @@ function root(fetched: bigint) {
   tell({ type: "feed", event: { type: "caught_up" } });
   tell({ type: "player_fetches", object: segmentKey(0, 0, fetched) });
   pass(2_000);
+  engine.overload.lag.usual = lag;
   sign("s4");
   return { engine, tell, pass, downloads };
 }
@@ -73,4 +74,11 @@ test("a root downloads for its children once its player has paused", () => {
 
 test("children do not wait for a player that is behind", () => {
   expect(root(1n).downloads()).toEqual([4n]);
+});
+
+test("a loaded root downloads nothing ahead of a player that is behind, until that asks", () => {
+  const { tell, downloads } = root(1n, 20);
+  expect(downloads()).toEqual([]);
+  tell({ type: "player_wants", object: segmentKey(0, 0, 4n), within: 0 });
+  expect(downloads()).toEqual([4n]);
 });

@@ -47,7 +47,8 @@ export function withParts(text: string, base: string, all: readonly Descriptor[]
   const { discontinuitySequence, initSequence } = objects[end];
   let growing: string[] = [];
   // A cache may still lack segments that the signer has seen.
-  for (const { key, uri, durationMs, ...next } of objects.slice(end + 1)) {
+  for (const next of objects.slice(end + 1)) {
+    const { key, uri, durationMs } = next;
     if (next.discontinuitySequence !== discontinuitySequence || next.initSequence !== initSequence)
       break;
     growing = partsOf(uri);

@@ -53,8 +53,8 @@ pub(super) const START: Cost = Cost::new(500_000.0, 0.0);
 /// The comparison's program that delays a line, for what passes it. This is half of the program's own time,
 /// because a browser needs less for packets that arrive together.
 pub(super) const LINE: Cost = Cost::new(0.0, 30.0);
-/// The longest task of hls.js, which it has for each segment.
-const SEGMENT: Cost = Cost::new(2_700.0, 0.0);
+/// The longest task of hls.js, in which it converts a segment. Its ES module does that without a worker.
+const SEGMENT: Cost = Cost::new(0.0, 15.0);
 /// The share of the main thread that hls.js needs besides.
 pub(crate) const PLAYING: f64 = 0.019;
 

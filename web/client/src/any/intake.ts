@@ -14,6 +14,8 @@ const GENERAL = /^(range|cmcd-.*|if-.*|accept.*|user-agent|sec-.*|referer|cache-
 const ENDINGS = [".ts", ".m4s", ".mp4", ".m4a", ".m4v", ".aac", ".cmfv", ".cmfa", ".webm"];
 /** How long a request's port stays open for a report, in ms. A worker that was stopped sends none. */
 const REPORT_MS = 60_000;
+/** How long an unknown player may need to convert, decrypt and append a whole segment, in ms. */
+const APPEND_MS = 300;
 
 export class Intake {
   readonly supply: Supply;
@@ -47,6 +49,9 @@ export class Intake {
     return track || this.supply.proxy.awaits(track) ? this.answer.bind(this, track) : undefined;
   }
 
+  private readonly deadline = (): number =>
+    Math.max(0, this.screen.buffer - (this.supply.proxy.tracks.hasParts ? 0 : APPEND_MS));
+
   private answer(track: MasterTrack | undefined, asked: Asked, port: MessagePort): void {
     const { url, headers, credentials } = asked;
     if (track) this.model = asked;
@@ -56,7 +61,7 @@ export class Intake {
       hasCredentials:
         sendsCookies(url, credentials) || headers.some(([name]) => !GENERAL.test(name)),
       missesStart: true,
-      deadline: () => this.screen.buffer,
+      deadline: this.deadline,
       send: (init: RequestInit) => send(url, init, asked),
     };
     const pass = (reply: Reply): void => {

@@ -306,13 +306,11 @@ export function encodeFrame(frame: Frame): Uint8Array<ArrayBuffer> {
       return encodeStatement(frame);
     case "data":
       return encodeData(frame);
-    case "subscribe": {
-      const { cursor, ...rest } = frame;
+    case "subscribe":
       return control(frame.type, wire.SubscribeSchema, {
-        ...rest,
-        ...(cursor && { cursor: keyed(cursor) }),
+        ...frame,
+        cursor: frame.cursor && keyed(frame.cursor),
       });
-    }
     case "unsubscribe":
       return control(frame.type, wire.UnsubscribeSchema, frame);
     case "cancel":

@@ -56,14 +56,17 @@ export function situation(
 }
 
 export function interest(e: RelayEngine, track: Track, key: ObjectKey): Interest {
+  // A loaded page whose player falls behind will probably leave before it has played what is fetched ahead.
+  const fetchesAhead = !(e.overload.lag.isLoaded && track.isPlayerBehind);
   return {
     access: e.mesh.cdn,
     hasPlayer: e.hasPlayer,
     isAskedFor: !!e.ring.get(key)?.isAskedFor,
-    isServed: track.isServed,
+    isServed: track.isServed && fetchesAhead,
     isInParts: track.isInParts,
     isRoot: track.isRoot,
-    forwards: track.forwards && (track.isServed || e.now >= track.playerFetchesUntil),
+    forwards:
+      track.forwards && fetchesAhead && (track.isServed || e.now >= track.playerFetchesUntil),
     forwardsFromCdn: track.stripes.some((stripe) => stripe.isRoot && stripe.forwards),
   };
 }

@@ -84,6 +84,12 @@ export class Track {
     return this.stripes.some((stripe) => stripe.forwards);
   }
 
+  /** Whether a live player of whole segments has yet to ask for the one before the newest. */
+  get isPlayerBehind(): boolean {
+    const { asked, newest, isInParts, shift } = this;
+    return !!asked && !!newest && !isInParts && !shift && newest.sequence > asked.sequence + 1n;
+  }
+
   /** How much earlier the children need an object than this peer's own player. */
   get lead(): number {
     return this.forwards ? this.playout.lag : 0;

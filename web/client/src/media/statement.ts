@@ -268,10 +268,11 @@ function fromWire(statement: wire.Statement): Statement {
     case "object":
       return descriptorFromWire(statement.kind.value);
     case "unread": {
-      const { byteRange: range, ...rest } = statement.kind.value;
-      if (rest.length > 0n) invalid("length is malformed");
+      const { byteRange: range, length } = statement.kind.value;
+      if (length > 0n) invalid("length is malformed");
       const byteRange = range && rangeFromWire(range, Number(range.length));
-      return { ...descriptorFromWire(rest), byteRange, isUnread: true };
+      const descriptor = descriptorFromWire({ ...statement.kind.value, byteRange: undefined });
+      return { ...descriptor, byteRange, isUnread: true };
     }
     case undefined:
       return invalid("this version does not know the type of the statement");

@@ -20,7 +20,7 @@ import {
  * needs this rule, because its viewer shares a thread with the player.
  */
 const BUSY_LAG = 30;
-/** How long it then plays without the tree at least. */
+/** How long it then plays without the tree at least. That doubles if its next try lasts less long. */
 const BUSY_PAUSE = 20_000;
 
 /** Why the tree is of no use. */
@@ -47,6 +47,7 @@ export class Participation {
   #retryAt = 0;
   #uselessPause = FIRST_USELESS_PAUSE;
   #latePause = FIRST_LATE_PAUSE;
+  #busyPause = 0;
   /** The lengths of the latest segments. Those that came in time are negative. */
   #lateBytes: number[] = [];
 
@@ -108,8 +109,10 @@ export class Participation {
    * no harm. Each viewer has its own `tolerance` from 1 to 2, so that they do not all leave and return at once.
    */
   waited(now: number, ms: number, lag: number, tolerance: number): void {
-    if ((lag * ms) / this.segmentMs > BUSY_LAG * tolerance)
-      this.#pause("busy", now + BUSY_PAUSE * tolerance);
+    if (this.unused || (lag * ms) / this.segmentMs <= BUSY_LAG * tolerance) return;
+    const hasFailed = now < this.#retryAt + this.#busyPause;
+    this.#busyPause = hasFailed ? Math.min(this.#busyPause * 2, MAX_LATE_PAUSE) : BUSY_PAUSE;
+    this.#pause("busy", now + this.#busyPause * tolerance);
   }
 
   /** Keeps a viewer that receives no live stream, and whose buffer ends at this time, or ends that. */

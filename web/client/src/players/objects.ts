@@ -12,9 +12,9 @@ export async function equalTo(body: ArrayBuffer): Promise<(object: Descriptor) =
     hashes(body, "segment"),
     length > LARGEST_PART ? [] : hashes(body, "part"),
   ]);
-  return ({ key, chunkHashes, ...object }) => {
+  return ({ key, chunkHashes, length: signed }) => {
     const own = key.kind === "part" ? part : segment;
-    const isAsLong = length > 0 && object.length === length;
+    const isAsLong = length > 0 && signed === length;
     return isAsLong && chunkHashes.every((byte, at) => byte === own[at >> 5]?.[at % 32]);
   };
 }

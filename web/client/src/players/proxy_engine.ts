@@ -9,6 +9,7 @@
 import { lastOf } from "../compat/arrays.js";
 import { PARTS } from "../constants/model/ids.js";
 import { GLANCE } from "../constants/proxy/patience.js";
+import { LIVE_SEGMENTS } from "../constants/proxy/time_shift.js";
 import type { Publication } from "../engine/types.js";
 import { isInParts } from "../media/object.js";
 import type { MasterTrack } from "../media/statement.js";
@@ -83,6 +84,8 @@ export class ProxyEngine {
   /** Each track's last request that went to the CDN, until the relay engine has been told its object. */
   readonly #atCdn = new Map<string, PlayerRequest>();
   #chunkAt = 0;
+  /** How far the last request was behind the end of the player's playlist. */
+  #behind = 0;
   #hasNewMaster = false;
   #recent: [url: string, rendition: Rendition | undefined][] = [];
 
@@ -149,6 +152,7 @@ export class ProxyEngine {
     const { reception, participation } = this;
     this.#context.now = participation.requestedAt = now;
     reception.position(behind, participation.segmentMs);
+    if (!isNaN(behind)) this.#behind = Math.min(behind, participation.segmentMs * LIVE_SEGMENTS);
     this.#recent = [...this.#recent.slice(1 - RECENT), [request.url, rendition]];
     const track = reception.follow(participation, request.url, rendition);
     for (const [kind, matcher] of this.#matchers)
@@ -437,10 +441,13 @@ export class ProxyEngine {
   }
 
   /** A page that lags must leave even while its player downloads by itself, because it serves children meanwhile. */
-  #judgeLoad({ beganAt, delivery }: Exchange, now: number): void {
+  #judgeLoad(exchange: Exchange, now: number): void {
     const { admission, viewer } = this.#context;
-    if (!admission.sparesCdn && !delivery?.source.isShifted)
-      this.participation.waited(now, now - beganAt, viewer.lag.usual, this.tolerance);
+    // A player that cannot keep up asks late, for segments that are ready.
+    const backlog = Math.max(0, this.#behind - bufferOf(exchange, now));
+    const ms = now - exchange.beganAt + backlog;
+    if (!admission.sparesCdn && !exchange.delivery?.source.isShifted)
+      this.participation.waited(now, ms, viewer.lag.usual, this.tolerance);
   }
 
   #end(exchange: Exchange, type: "end" | "cdn"): void {
