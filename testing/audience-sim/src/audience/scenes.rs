@@ -264,7 +264,7 @@ pub fn scenes() -> Vec<Scene> {
     };
     let browsers = Scene {
         name: "browsers-hd", seconds: 58, steady: 28, apart: Some(3), round_trip_ms: (1, 1), tcp: Some(Transport::Cubic), pages: 100,
-        with: &[Cookie], machine: Some(Machine { cores: 2, speed: 1.45, playing: 0.15, frame_rate: 15, others: 0.18 }), ..hd
+        with: &[Cookie], machine: Some(Machine { cores: 2, speed: 1.3, playing: 0.105, frame_rate: 15, others: 0.125 }), ..hd
     };
     vec![
         browsers,

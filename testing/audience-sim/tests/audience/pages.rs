@@ -5,10 +5,10 @@ use espalier_testing_audience_sim::audience::{Delivery, Figures, Scene};
 
 use crate::scene;
 
-/// The speed of the computer on whose one core `hd` and `wifi` ran, by the encoder's CPU time.
-const SLOW: f64 = 0.73;
-/// The speed of the one that ran `visits` in sixteen homes. It is fitted.
-const CROWDED: f64 = 0.76;
+/// The speeds of the computers that had no CPU time to spare, relative to those that had. The first follows from the
+/// measured costs of operations, and both from the encoder's CPU time.
+const SLOW_FOR_HD: f64 = 0.42;
+const SLOW_FOR_VISITS: f64 = 0.59;
 
 /// Checks the median of three seeds against that of real browsers. `docs/internals/simulators.md` has the commands
 /// that measure them. A change to the engines needs new measurements.
@@ -25,9 +25,16 @@ fn short_visits_with_cpu_time_to_spare() {
 }
 
 #[test]
+fn short_visits_on_a_cpu_that_is_just_full() {
+    // The hypervisor took a twentieth of the real run's time.
+    let crowd = scene("visits").with_homes(16).with_speed(0.95);
+    resembles_browsers(crowd, Figures::total_offload, 26.2, 10.0);
+}
+
+#[test]
 fn short_visits_on_a_full_cpu() {
-    let crowd = scene("visits").with_homes(16).with_speed(CROWDED);
-    resembles_browsers(crowd, Figures::total_offload, 8.5, 10.0);
+    let crowd = scene("visits").with_homes(16).with_speed(SLOW_FOR_VISITS);
+    resembles_browsers(crowd, Figures::total_offload, -2.6, 10.0);
 }
 
 #[test]
@@ -37,8 +44,9 @@ fn hd_with_cpu_time_to_spare() {
 
 #[test]
 fn hd_on_a_full_cpu() {
-    let overloaded = scene("browsers-hd").with_cores(1).with_speed(SLOW);
-    resembles_browsers(overloaded, Figures::offload, 1.8, 5.0);
+    let slow = scene("browsers-hd").with_speed(SLOW_FOR_HD);
+    resembles_browsers(slow, Figures::total_offload, 0.1, 5.0);
+    resembles_browsers(slow.with_cores(1), Figures::total_offload, -3.6, 5.0);
 }
 
 #[test]
@@ -48,15 +56,9 @@ fn wifi_with_cpu_time_to_spare() {
 
 #[test]
 fn wifi_on_a_full_cpu() {
-    let overloaded = scene("browsers-wifi").with_cores(1).with_speed(SLOW);
-    resembles_browsers(overloaded, Figures::offload, -5.8, 5.0);
-}
-
-#[test]
-fn pages_go_on_sharing_when_their_cpu_is_just_full() {
-    let crowd = scene("visits").with_cores(1).run_all(&(1..4), Delivery::Espalier);
-    assert!(crowd.cores_busy() > 0.9, "{}", crowd.cores_busy());
-    assert!(crowd.total_offload() > 45.0, "{}", crowd.total_offload());
+    let slow = scene("browsers-wifi").with_speed(SLOW_FOR_HD);
+    resembles_browsers(slow, Figures::total_offload, -0.8, 5.0);
+    resembles_browsers(slow.with_cores(1), Figures::total_offload, -5.9, 5.0);
 }
 
 #[test]
